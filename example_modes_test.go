@@ -38,8 +38,8 @@ func ExampleShared() {
 	_, err := node.TryAcquire(ctx, "prices") // to write
 	fmt.Println("a writer is refused:", errors.Is(err, quorumlock.ErrHeld))
 
-	one.Release(ctx)
-	two.Release(ctx)
+	_ = one.Release(ctx)
+	_ = two.Release(ctx)
 	writer := must(node.Acquire(ctx, "prices"))
 	fmt.Println("then", writer.Mode(), "with a larger token:", writer.Token() > one.Token())
 	// Output:
@@ -62,7 +62,7 @@ func ExamplePermits() {
 	_, err := node.TryAcquire(ctx, "import", quorumlock.Limit(3))
 	fmt.Println("a fourth is refused:", errors.Is(err, quorumlock.ErrHeld))
 
-	second.Release(ctx)
+	_ = second.Release(ctx)
 	next := work()
 	fmt.Println("shard", next.Slots(), "has a new owner, with a larger token:", next.Token() > second.Token())
 	// Output:
@@ -228,7 +228,7 @@ func ExampleNode_Watch() {
 				fmt.Println(lock.Name, "is held by", lock.Holders[0].Owner)
 			}
 		case quorumlock.EventSynced: // all were shown: now something changes
-			hold.Release(ctx)
+			_ = hold.Release(ctx)
 			must(node.Acquire(ctx, "jobs/backup"))
 		case quorumlock.EventMissed: // forget all of it, a new snapshot follows
 		default:

@@ -75,7 +75,7 @@ func ExampleNode_Acquire() {
 	_, err = node.Acquire(short, "report")
 	fmt.Println(errors.Is(err, context.DeadlineExceeded)) // and ErrHeld, if the request reached the queue
 
-	first.Release(ctx)
+	_ = first.Release(ctx)
 	second, err := node.Acquire(ctx, "report")
 	fmt.Println(second.Token() > first.Token(), err)
 	// Output:
@@ -99,7 +99,7 @@ func ExampleNode_OpenSession() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	session.Close(ctx)
+	_ = session.Close(ctx)
 	fmt.Println(errors.Is(hold.Err(), quorumlock.ErrLost))
 	_, err = node.TryAcquire(ctx, "warehouse/7")
 	fmt.Println(err)
@@ -165,7 +165,7 @@ func ExampleHold_Context() {
 	}
 	held, stop := hold.Context(ctx)
 	defer stop()
-	node.Close() // as if this process went
+	_ = node.Close() // as if this process went
 	<-held.Done()
 	fmt.Println(errors.Is(context.Cause(held), quorumlock.ErrLost))
 	// Output:

@@ -20,7 +20,7 @@ func openOne() (*quorumlock.Node, func()) {
 	if err != nil {
 		log.Fatal(err)
 	}
-	return node, func() { node.Close() }
+	return node, func() { _ = node.Close() }
 }
 
 // Every replica calls Run; the function runs on one of them. Here it stops by itself;

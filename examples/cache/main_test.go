@@ -18,7 +18,7 @@ func TestRun(t *testing.T) {
 	os.Stdout = w
 	synctest.Test(t, func(*testing.T) { err = run() }) // in real time, a late caller would find the entry rebuilt
 	os.Stdout = stdout
-	w.Close()
+	_ = w.Close()
 	if err != nil {
 		t.Fatal(err)
 	}

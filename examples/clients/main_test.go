@@ -26,7 +26,7 @@ func TestRun(t *testing.T) {
 	os.Stdout = w
 	err = run(addresses[0])
 	os.Stdout = stdout
-	w.Close()
+	_ = w.Close()
 	if err != nil {
 		t.Fatal(err)
 	}

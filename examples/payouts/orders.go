@@ -66,7 +66,7 @@ func (w *worker) run(in *json.Decoder) error {
 	defer func() {
 		quit()
 		w.answers.Wait()
-		w.node.Close()
+		_ = w.node.Close()
 	}()
 	close(w.ready)
 	w.tell(report{What: reportReady})

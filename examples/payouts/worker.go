@@ -45,7 +45,7 @@ func (w *worker) open(ctx context.Context) (err error) {
 		return err
 	}
 	if err := w.node.Ready(ctx); err != nil && ctx.Err() == nil {
-		w.node.Close()
+		_ = w.node.Close()
 		return err
 	}
 	return nil

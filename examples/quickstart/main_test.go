@@ -17,7 +17,7 @@ func TestRun(t *testing.T) {
 	os.Stdout = w
 	err = run()
 	os.Stdout = stdout
-	w.Close()
+	_ = w.Close()
 	if err != nil {
 		t.Fatal(err)
 	}

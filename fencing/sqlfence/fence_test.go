@@ -180,7 +180,7 @@ func TestGuardEndsItsTransaction(t *testing.T) {
 		if c.db.ended != c.ended {
 			t.Errorf("ended by %q, want %q", c.db.ended, c.ended)
 		}
-		db.Close()
+		_ = db.Close()
 	}
 }
 

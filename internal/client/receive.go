@@ -79,7 +79,7 @@ func (c *Conn) setOutage(summary string) {
 	if summary != "" {
 		outage = &locktype.NoQuorumError{Health: locktype.Health{Level: locktype.HealthNoMajority, Summary: summary}}
 	}
-	c.manager.SetOutage(outage)
+	_ = c.manager.SetOutage(outage)
 }
 
 // noticeBuffers pools the buffers for decoding wire.Notices, the effects of applied log entries. The session manager

@@ -275,7 +275,7 @@ func TestFastOwnerEndsHandingOver(t *testing.T) {
 		x.Pause(1, true)
 		go func() { over <- owner.HandOver(context.Background(), 2) }()
 		simtest.Elapse(10 * time.Millisecond)
-		x.nodes[1].Close()
+		_ = x.nodes[1].Close()
 		require.Error(t, <-over)
 		x.Pause(1, false)
 	})

@@ -49,7 +49,7 @@ func TestQuotasApplyTogether(t *testing.T) {
 			require.NoError(t, err)
 		}
 		_, err = two.Acquire(simtest.Soon(t), "one more")
-		simtest.QuotaError(t, err, quorumlock.QuotaRate)
+		_ = simtest.QuotaError(t, err, quorumlock.QuotaRate)
 		require.NoError(t, two.Close(simtest.Soon(t)))
 		require.Equal(t, 1, session.ProbeRetained(probe.Parts(n).Manager, 0).Sessions, "only the first")
 		require.Empty(t, probe.Miscounted(n))

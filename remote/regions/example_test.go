@@ -55,5 +55,5 @@ func openOne() (*quorumlock.Node, func()) {
 	if err != nil {
 		log.Fatal(err)
 	}
-	return node, func() { node.Close() }
+	return node, func() { _ = node.Close() }
 }

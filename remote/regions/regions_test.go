@@ -147,7 +147,7 @@ func TestRegions(t *testing.T) {
 		return took < 4*delay
 	})
 
-	cutOff("us/later")
+	_ = cutOff("us/later")
 	require.NoError(t, kept.Validate(soon), "it recovers")
 	acquire("eu")
 

@@ -102,7 +102,7 @@ func answers(t *testing.T, db *sql.DB, variable string, named bool) {
 	if err == nil {
 		return
 	}
-	db.Close()
+	_ = db.Close()
 	if named {
 		t.Fatalf("the server that %s names does not answer: %v", variable, err)
 	}
@@ -125,7 +125,7 @@ func prepare(t *testing.T, d *database, columns string) *database {
 	t.Cleanup(func() {
 		d.drop(t, fenced)
 		d.drop(t, d.ledger)
-		d.Close()
+		_ = d.Close()
 	})
 	return d
 }

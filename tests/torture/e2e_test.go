@@ -118,7 +118,7 @@ func TestOutputGone(t *testing.T) {
 	if _, err := stdout.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}
-	stdout.Close()
+	_ = stdout.Close()
 	_ = cmd.Wait()
 	if got := cmd.ProcessState.ExitCode(); got != exitInterrupted {
 		t.Errorf("status %d", got)

@@ -27,7 +27,7 @@ func (d *director) table(w io.Writer) {
 		total.recovered = append(total.recovered, r.recovered...)
 	}
 	row("all", total)
-	t.Flush()
+	_ = t.Flush()
 	for _, f := range d.faults {
 		notes := d.result(f.name).notes
 		for _, what := range slices.Sorted(maps.Keys(notes)) {

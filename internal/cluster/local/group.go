@@ -92,7 +92,7 @@ func (g *Group) OnLeader(replica, term uint64) bool {
 		return false
 	}
 	if replica != 0 {
-		localState.Manager.SetOutage(nil) // there is a leader, so clear any recorded loss of quorum
+		_ = localState.Manager.SetOutage(nil) // there is a leader, so clear any recorded loss of quorum
 	}
 	for _, o := range localState.observers {
 		o.LeaderChanged(g.Index)

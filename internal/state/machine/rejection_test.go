@@ -141,12 +141,12 @@ func fullPool(holders uint64) *pool {
 func TestRejectionsCostTheSameWithManyHolders(t *testing.T) {
 	allocated := func(holders uint64) uint64 {
 		p := fullPool(holders)
-		p.RejectionLocked(nil, "pool")
+		_ = p.RejectionLocked(nil, "pool")
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		for i := range uint64(200) {
 			p.say(about(wire.Release, 1, i+1, wire.Extras{}), p.take(1, holders, 0))
-			p.RejectionLocked(nil, "pool")
+			_ = p.RejectionLocked(nil, "pool")
 		}
 		runtime.ReadMemStats(&after)
 		return after.TotalAlloc - before.TotalAlloc
@@ -168,13 +168,13 @@ func TestRejectionOmitsTheCallersOwnHold(t *testing.T) {
 func TestHolderListsAreDropped(t *testing.T) {
 	const holders = 2 * fewHolders
 	p := fullPool(holders)
-	p.RejectionLocked(nil, "pool")
+	_ = p.RejectionLocked(nil, "pool")
 	for range effectsPerHolder*holders + 1 {
 		p.say()
 	}
 	require.Zero(t, p.holderCache, "when nobody is refused")
 
-	p.RejectionLocked(nil, "pool")
+	_ = p.RejectionLocked(nil, "pool")
 	require.NoError(t, p.Restore(1, bytes.NewReader(fullPool(holders+1).ViewLocked().Bytes()), nil))
 	require.Len(t, p.RejectionLocked(nil, "pool").HeldError().Holders, holders+1, "when a snapshot replaces the state")
 }

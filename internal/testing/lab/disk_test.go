@@ -118,8 +118,8 @@ func TestStoppedDiskGoesOn(t *testing.T) {
 	returned := make(chan error, 1)
 	go func() { returned <- f.Sync() }()
 	select {
-	case <-returned:
-		t.Fatal("a sync of a stopped disk returned")
+	case err := <-returned:
+		t.Fatal("a sync of a stopped disk returned", err)
 	case <-time.After(10 * time.Millisecond):
 	}
 	d.Resume()

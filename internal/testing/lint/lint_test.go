@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -70,14 +71,18 @@ var tooLong = map[string]string{}
 // that run in the bubbles of testing/synctest, where no real time passes. To wait
 // for something is none: wait for the event.
 var maySleep = map[string]string{
-	"internal/testing/simlog/trouble.go":          "it runs in bubbles of testing/synctest",
-	"internal/testing/lab/slow_disk.go":           "the delay is the fault",
-	"internal/testing/simtest/simtest.go":         "it runs in bubbles of testing/synctest",
-	"internal/testing/nettest/cluster_test.go":    "it runs in bubbles of testing/synctest",
-	"internal/testing/nettest/deployment_test.go": "it runs in bubbles of testing/synctest",
-	"internal/testing/proctest/child_test.go":     "a process that works in small steps until it is stopped; nothing waits for it",
-	"internal/testing/testenv/testenv.go":         "load that leaves the processors to what it is a load on; nothing waits for it",
-	"internal/engine/replica/replica_test.go":     "a caller that pauses before it tries again, as real ones do",
+	"internal/testing/simlog/trouble.go":         "it runs in bubbles of testing/synctest",
+	"internal/testing/lab/slow_disk.go":          "the delay is the fault",
+	"internal/testing/simtest/simtest.go":        "it runs in bubbles of testing/synctest",
+	"internal/testing/testcluster/cluster.go":    "it lets simulated time pass",
+	"internal/testing/testcluster/node.go":       "it lets simulated time pass",
+	"internal/testing/testcluster/membership.go": "a caller that pauses before it tries again, as real ones do",
+	"internal/testing/testenv/replicas.go":       "it polls for a condition",
+	"internal/discovery/leader_test.go":          "it runs in bubbles of testing/synctest",
+	"remote/machine_test.go":                     "it runs in bubbles of testing/synctest",
+	"internal/testing/proctest/child_test.go":    "a process that works in small steps until it is stopped; nothing waits for it",
+	"internal/testing/testenv/testenv.go":        "load that leaves the processors to what it is a load on; nothing waits for it",
+	"internal/engine/replica/replica_test.go":    "a caller that pauses before it tries again, as real ones do",
 }
 
 // A file is one Go file of the tree.
@@ -392,6 +397,13 @@ func noExit(f *file) (wrong []string) {
 
 // tree parses every Go file of the checkout, those of the nested modules too.
 func tree(t *testing.T) []*file {
+	files, err := parseTree()
+	require.NoError(t, err)
+	require.Greater(t, len(files), 20, "this is not the whole tree")
+	return slices.Clone(files)
+}
+
+var parseTree = sync.OnceValues(func() ([]*file, error) {
 	root := filepath.Join("..", "..", "..")
 	var files []*file
 	err := filepath.WalkDir(root, func(p string, d fs.DirEntry, err error) error {
@@ -421,10 +433,8 @@ func tree(t *testing.T) []*file {
 		}
 		return nil
 	})
-	require.NoError(t, err)
-	require.Greater(t, len(files), 20, "this is not the whole tree")
-	return files
-}
+	return files, err
+})
 
 func TestRules(t *testing.T) {
 	files := tree(t)

@@ -390,7 +390,7 @@ func TestRefusalCostsNoMoreInALongQueue(t *testing.T) {
 			simtest.Elapse(time.Second)
 			synctest.Wait() // what others do at this moment would be counted too
 			probe.View(nodes[2], 0, func(state lockfsm.View) {
-				n = testing.AllocsPerRun(10, func() { machine.HeldError(state, "job", 1) })
+				n = testing.AllocsPerRun(10, func() { _ = machine.HeldError(state, "job", 1) })
 			})
 			return n
 		}

@@ -31,7 +31,7 @@ const watchedRate = 100_000
 func watchedNode(b *testing.B, locks int) (*quorumlock.Node, raft.StateMachine, *lockfsmtest.Proposer) {
 	s := simtest.NewLog(1, 1)
 	n := s.Open(b, s.Options(1))
-	b.Cleanup(func() { n.Close() })
+	b.Cleanup(func() { _ = n.Close() })
 	if err := n.Ready(b.Context()); err != nil {
 		b.Fatal(err)
 	}
