@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -55,7 +56,31 @@ func (p listedPackage) public() bool {
 
 func ours(path string) bool { return strings.HasPrefix(path+"/", rootModule+"/") }
 
+// A memo keeps results that several tests need. They must not be changed.
+type memo[T any] struct {
+	mu      sync.Mutex
+	results map[string]T
+}
+
+func (m *memo[T]) get(key string, compute func() T) T {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.results == nil {
+		m.results = make(map[string]T)
+	}
+	if _, ok := m.results[key]; !ok {
+		m.results[key] = compute()
+	}
+	return m.results[key]
+}
+
+var listings memo[map[string]listedPackage]
+
 func goList(t *testing.T, tree string, args ...string) map[string]listedPackage {
+	return listings.get(fmt.Sprint(tree, args), func() map[string]listedPackage { return runGoList(t, tree, args) })
+}
+
+func runGoList(t *testing.T, tree string, args []string) map[string]listedPackage {
 	out := output(t, tree, "go", append([]string{"list", "-json=ImportPath,Name,Dir,Export,GoFiles,Imports,TestImports,XTestImports,Module"}, args...)...)
 	packages := make(map[string]listedPackage)
 	for decoder := json.NewDecoder(bytes.NewReader(out)); decoder.More(); {
@@ -74,6 +99,7 @@ func publicPackages(t *testing.T, tree string) (paths []string) {
 		}
 	}
 	require.Contains(t, paths, rootModule)
+	slices.Sort(paths)
 	return paths
 }
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/tests/internal/gobuild"
 )
 
 // These match the facts of the commands that decode a replica's directory, and a backup.
@@ -43,7 +43,6 @@ func excuseTooNew(t *testing.T, commit string, promised, facts []string) (excuse
 
 // All that a user sees of a release must still be there after upgrading the tool, the server or both.
 func TestRuntime(t *testing.T) {
-	testenv.Exclusive(t)
 	current := build(t, workingTree)
 	upgraded := make(map[int][]string)
 	for _, groups := range []int{1, 2} { // several groups have other keys and labels
@@ -54,6 +53,7 @@ func TestRuntime(t *testing.T) {
 	}
 	for _, commit := range releases {
 		t.Run(commit, func(t *testing.T) {
+			t.Parallel()
 			released := build(t, checkout(t, commit))
 			var changes []string
 			for groups, facts := range upgraded {
@@ -92,7 +92,7 @@ func build(t *testing.T, tree string) programs {
 		files = append(files, filepath.Join(source, "remote.go"))
 	}
 	for executable, sources := range map[string][]string{p.tool: {"./cmd/quorumlock"}, p.server: files} {
-		output(t, tree, "go", append([]string{"build", "-buildvcs=false", "-ldflags=-w", "-o", executable}, sources...)...)
+		require.NoError(t, gobuild.Program{Dir: tree, Env: []string{"GOWORK="}, Args: sources}.Build(executable))
 	}
 	return p
 }

@@ -51,7 +51,23 @@ var (
 	flagDefault   = regexp.MustCompile(`\(default (.*)\)$`)
 )
 
+var usages memo[*probe]
+
+// probeHelp runs the commands that ask no server only once for each tool.
 func probeHelp(p *probe) {
+	usage := usages.get(p.tool, func() *probe {
+		usage := &probe{t: p.t, ctx: p.ctx, tool: p.tool, dir: p.dir, vars: p.vars}
+		probeUsage(usage)
+		return usage
+	})
+	p.commands = usage.commands
+	p.commandsRun = append(p.commandsRun, usage.commandsRun...)
+	p.facts = append(p.facts, usage.facts...)
+	p.unexpected = append(p.unexpected, usage.unexpected...)
+	p.run(0, "version -json")
+}
+
+func probeUsage(p *probe) {
 	for _, command := range commandInHelp.FindAllStringSubmatch(p.output(0, "help"), -1) {
 		p.commands = append(p.commands, command[1])
 		for _, flag := range flagInHelp.FindAllStringSubmatch(p.output(0, "help "+command[1]), -1) {
@@ -64,7 +80,6 @@ func probeHelp(p *probe) {
 	p.output(2, "no-such-command")
 	p.run(2, "status -no-such-flag")
 	p.run(2, "lock")
-	p.run(0, "version -json")
 	for _, shell := range []string{"bash", "fish", "zsh"} {
 		p.run(0, "completion "+shell)
 	}
