@@ -1,6 +1,7 @@
 package locktest_test
 
 import (
+	"log/slog"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -93,4 +94,25 @@ func TestConcurrentCallsLetTimePass(t *testing.T) {
 		}
 		calls.Wait()
 	})
+}
+
+// The engine's logger is global. If it called the handler of one bubble from another, the runtime would end the process.
+func TestParallelBubblesKeepTheirLogsApart(t *testing.T) {
+	var tests sync.WaitGroup
+	defer tests.Wait()
+	for range 3 {
+		tests.Go(func() {
+			t.Run("", func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					hook := testenv.NewHook() // it sends on a channel of this bubble
+					hook.Set(func() {})
+					c := newSimulatedCluster(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) {
+						o.Logger = slog.New(testenv.HookHandler{OnEnabled: hook, OnHandle: hook})
+					}})
+					acquire(t, c.Node(1), "x")
+					require.NotEmpty(t, hook.Called)
+				})
+			})
+		})
+	}
 }

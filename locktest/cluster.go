@@ -59,6 +59,7 @@ type Cluster struct {
 
 	stderr         io.Writer // for diagnostics, since the log of a test that times out or crashes is lost without -v
 	bubbled        bool      // opened in a synctest bubble
+	unmuteEngine   func()    // set if bubbled
 	warnedOfBubble atomic.Bool
 
 	clientLinks *lab.Links    // simulated connections between clients (nodes without a replica) and replicas
@@ -125,6 +126,9 @@ func Open(ctx context.Context, conf Config) (*Cluster, error) {
 		return nil, fmt.Errorf("locktest: %w", err)
 	}
 	c := &Cluster{configure: conf.Options, dir: dir, stderr: os.Stderr, bubbled: inBubble(), closed: make(chan struct{})}
+	if c.bubbled {
+		c.unmuteEngine = probe.MuteEngineLog()
+	}
 	c.clientLinks = lab.NewLinks(c.runningNode, nil /* onClose */)
 	size := cmp.Or(conf.Instances, conf.Replicas, 5)
 	if conf.Instances > 0 {
@@ -181,6 +185,9 @@ func (c *Cluster) Close() error {
 		err = errors.Join(err, forEachReplica(c.Replicas(), func(id uint64) error { return c.mustHost(id).end(cleanStop, quorumlock.ErrClosed) }))
 		c.clientLinks.Serving.Wait()
 		c.closeErr = errors.Join(err, os.RemoveAll(c.dir))
+		if c.bubbled {
+			c.unmuteEngine()
+		}
 		close(c.closed)
 	}
 	<-c.closed

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lni/dragonboat/v4/logger"
@@ -35,7 +36,8 @@ const fatalTimeout = 2 * time.Second
 var processReporters = &reporterRegistry{}
 
 type reporterRegistry struct {
-	once sync.Once
+	once  sync.Once
+	mutes atomic.Int64 // see MuteEngineLog
 
 	mu        sync.Mutex
 	reporters []*reporter // one per open replica, newest last
@@ -72,10 +74,17 @@ func (r *reporterRegistry) remove(rep *reporter) {
 func (r *reporterRegistry) logger() *slog.Logger {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if n := len(r.reporters); n > 0 {
+	if n := len(r.reporters); n > 0 && r.mutes.Load() == 0 {
 		return r.reporters[n-1].logger
 	}
 	return nil
+}
+
+// MuteEngineLog drops dragonboat's debug output in the whole process, until unmute is called. Parallel synctest bubbles need
+// that, since a line from one would reach a logger in another, which is a fatal error of the runtime.
+func MuteEngineLog() (unmute func()) {
+	processReporters.mutes.Add(1)
+	return func() { processReporters.mutes.Add(-1) }
 }
 
 // fatal reports a fatal error to all open replicas concurrently.

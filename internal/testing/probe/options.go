@@ -116,3 +116,6 @@ func SetFaults(o *quorumlock.Options, faults peer.FaultInjector) {
 
 // SkipGrace makes a cluster that is bootstrapped from Peers grant locks at once. No earlier cluster may have holders.
 func SkipGrace(o *quorumlock.Options) { Overrides(o).Grace = time.Nanosecond }
+
+// MuteEngineLog is replica.MuteEngineLog.
+func MuteEngineLog() (unmute func()) { return replica.MuteEngineLog() }

@@ -9,6 +9,8 @@
 //
 // A cluster has a Deployment and a Network. By default it runs on package simnet in a synctest bubble, where timeouts are exact
 // and keep their production values. Loopback is for tests of sockets, file descriptors and processes.
+//
+// A test in a bubble must not call t.Parallel: see replica.MuteEngineLog.
 package testcluster
 
 import (
