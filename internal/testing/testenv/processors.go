@@ -4,13 +4,16 @@ import (
 	"flag"
 	"runtime"
 	"runtime/debug"
+	"testing"
 )
 
-// TuneForBubbles saves about a third of the CPU time of clusters in bubbles. Their goroutines run in short bursts, so a second
-// processor mostly spins. Call it in TestMain; -cpu overrides it.
+// TuneForBubbles saves about a third of the CPU time of clusters in bubbles under -short. Their goroutines run in short bursts,
+// so a second processor mostly spins. The full run keeps it, since it finds more interleavings. Call it in TestMain.
 func TuneForBubbles() {
-	runtime.GOMAXPROCS(1)
 	debug.SetGCPercent(400)
+	if flag.Parse(); testing.Short() {
+		runtime.GOMAXPROCS(1)
+	}
 }
 
 // WaitInParallel raises the default of -parallel, which is the number of processors, for a package whose parallel tests mostly
