@@ -168,6 +168,8 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 			s.unasked = s.unasked || contact != nil && in.Uptime()-max(contact.runningAt, l.since) < 2*in.silenceLimit()
 		}
 	}
+	// New instances report only to the leader, so a follower does not notice that its list is behind.
+	s.staleList = in.list.err == nil && (in.list.mayBeBehind || in.list.askedAt < l.since)
 	if s.classify(); !s.isUnsettled() {
 		l.settledAt = in.Uptime()
 	}

@@ -44,6 +44,7 @@ type situation struct {
 	candidates instanceInfos
 	killed     int  // see updateKilledLocked
 	unasked    bool // a listed address may be about to become a candidate
+	staleList  bool // the next answer of Discover may name a candidate
 	overdue    bool // the situation has been unsettled for too long to wait any further
 }
 
@@ -124,7 +125,7 @@ func (s situation) voteChanges() (steps []step) {
 		return []step{{stepRemove, silent[0].id, silent[0].address, "it is silent"}}
 	case waits:
 		return nil
-	case len(s.members) == 1 && len(wanted) == 0 && !s.isUnsettled():
+	case len(s.members) == 1 && len(wanted) == 0 && !s.isUnsettled() && (!s.staleList || isOverdue):
 		return []step{{kind: stepStop, id: s.self}}
 	case len(missing) > 0 && (missing[0].isProven() || len(voters) == 1 || !unwanted.has(instanceInfo.isNewcomer)):
 		if steps = []step{{kind: stepPromote, id: missing[0].id, address: missing[0].address}}; !isOverdue {
