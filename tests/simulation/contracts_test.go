@@ -61,7 +61,11 @@ func (w *world) observeLeader(l *life, name string) {
 	defer cancel()
 	var shown atomic.Uint64
 	observing.Go(func() {
-		for leader := range election.Observe(ctx, l.node, name) {
+		for leader, err := range election.Observe(ctx, l.node, name) {
+			if err != nil {
+				shown.Store(0)
+				return
+			}
 			shown.Store(uint64(leader.Token))
 		}
 	})
