@@ -5,6 +5,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
 	"errors"
@@ -436,6 +437,7 @@ func TestRunOverTLS(t *testing.T) {
 	require.Equal(t, 1, code, errs)
 	require.Empty(t, errs)
 	require.EqualValues(t, 2, protocol.Load())
+	_, _ = x509.SystemCertPool() // otherwise the handshake loads it, which can outlast its timeout on a busy machine
 	code, _, errs = tried(t, "run", "-url", s.URL+"/locks/", "job", "true")
 	require.Equal(t, exitNotStarted, code)
 	require.Contains(t, errs, "certificate")

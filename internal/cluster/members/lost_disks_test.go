@@ -17,7 +17,6 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
-	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testca"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -62,7 +61,7 @@ func TestLostDisksHeal(t *testing.T) {
 	}
 	t.Run("two with TLS on real sockets", func(t *testing.T) {
 		testenv.SkipRealTime(t)
-		c := testcluster.NewOn(t, testcluster.Loopback, testcluster.Peers(5), simtest.Brisk, keepSessions, testcluster.TLSByHost(t, testcluster.NewCA(t, "replicas")))
+		c := testcluster.NewOn(t, testcluster.Loopback, testcluster.Peers(5), keepSessions, testcluster.TLSByHost(t, testcluster.NewCA(t, "replicas")))
 		slices.SortFunc(c.Nodes, func(a, b *testcluster.Node) int { return hostport.Compare(a.Address, b.Address) })
 		testLostDisksHeal(t, c, 2)
 	})
