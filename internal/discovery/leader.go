@@ -156,6 +156,7 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 	}
 	level, own := in.observed.level(), in.reportLocked()
 	isFollowable := mayFollow(own, &in.list, true /* listsUs */) // by an instance with the same list
+	listsDiffer := false
 	for _, address := range in.list.addresses {
 		switch r, contact := in.reportFromLocked(address), in.contacts[address]; {
 		case slices.ContainsFunc(c.Members, func(m member) bool { return m.Address == address }):
@@ -163,19 +164,35 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 			s.unasked = s.unasked || contact == nil || contact.err == nil
 		case r.Available && r.Level >= level && r.Groups == in.cfg.Engine.Groups && (r.follows(c) || r.Cluster == nil && r.List == own.List && isFollowable):
 			s.candidates = append(s.candidates, in.describeInstanceLocked(address))
+		case r.Available && r.Cluster == nil && r.List != own.List: // it adopts a single member only from the same list
+			listsDiffer = true
 		case r.follows(c) && r.Replica != nil && !r.Leaving: // its removed replica is stopping, which a stalled disk can prevent
 			// A new leader may never have heard that it ran.
 			s.unasked = s.unasked || contact != nil && in.Uptime()-max(contact.runningAt, l.since) < 2*in.silenceLimit()
 		}
 	}
 	// New instances report only to the leader, so a follower does not notice that its list is behind.
-	s.staleList = in.list.err == nil && (in.list.mayBeBehind || in.list.askedAt < l.since)
+	s.staleList = in.list.err == nil && (in.list.mayBeBehind || in.list.askedAt < l.since || listsDiffer || in.hasUnlistedCandidateLocked())
 	if s.classify(); !s.isUnsettled() {
 		l.settledAt = in.Uptime()
 	}
 	s.killed = in.updateKilledLocked(s)
 	s.overdue = in.Uptime()-l.settledAt > 2*in.UnreachableTimeout()
 	return s, true
+}
+
+// hasUnlistedCandidateLocked reports whether an available instance lists this one, but no answer has named it yet. Behind
+// a cache, even an answer that was requested after its report can lack it.
+func (in *Instance) hasUnlistedCandidateLocked() bool {
+	for address, c := range in.contacts {
+		if !c.listsUs || in.list.wasNamed(address) {
+			continue
+		}
+		if r := in.reportFromLocked(address); r != nil && r.Available && (r.Cluster == nil || r.follows(in.following.cluster)) {
+			return true
+		}
+	}
+	return false
 }
 
 // describeInstanceLocked describes the instance at address by its latest report, however old that is.

@@ -49,7 +49,13 @@ func TestLastVoterStopsOnlyByACurrentList(t *testing.T) {
 		require.Equal(t, stop, plan(false))
 		in.hear(&report{Address: addr(2), Groups: 1, Cluster: c, Available: true})
 		require.Empty(t, plan(false), "an unlisted instance has reported")
+		in.answer(1)
+		require.Empty(t, plan(false), "the answer may be from a cache")
+		require.Equal(t, stop, plan(true), "the list may never name it")
 		in.answer(1, 2)
 		require.Equal(t, []step{{kind: stepInvite, address: addr(2)}}, plan(false))
+		in.hear(&report{Address: addr(2), Groups: 1, List: "earlier", Available: true})
+		require.Empty(t, plan(false), "a new instance has another list")
+		require.Equal(t, stop, plan(true), "the lists may never agree")
 	})
 }
