@@ -32,6 +32,7 @@ func TestTypesOnOtherSystems(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it needs no race detector")
 	}
+	files := sources{token.NewFileSet(), make(map[string]*ast.File)}
 	for _, system := range []string{"darwin", "windows"} {
 		t.Run(system, func(t *testing.T) {
 			cmd := exec.Command("go", "list", "-deps", "-test", "-json=ImportPath,Name,Dir,GoFiles,ImportMap,Module,DepOnly", "./...")
@@ -52,7 +53,7 @@ func TestTypesOnOtherSystems(t *testing.T) {
 				if p.ImportPath == "unsafe" || strings.HasSuffix(p.ImportPath, ".test") { // whose main is generated
 					continue
 				}
-				checked[p.ImportPath] = p.check(t, checked)
+				checked[p.ImportPath] = p.check(t, files, checked)
 				if !p.DepOnly {
 					own++
 				}
@@ -63,14 +64,26 @@ func TestTypesOnOtherSystems(t *testing.T) {
 	}
 }
 
+// sources parses each file once. A package is listed for each system, and again for each test of a package that it imports.
+type sources struct {
+	fset   *token.FileSet
+	parsed map[string]*ast.File
+}
+
+func (s sources) parse(t *testing.T, path string) *ast.File {
+	if s.parsed[path] == nil {
+		f, err := parser.ParseFile(s.fset, path, nil, parser.SkipObjectResolution)
+		require.NoError(t, err)
+		s.parsed[path] = f
+	}
+	return s.parsed[path]
+}
+
 // check checks a package whose imports were checked before.
-func (p *listed) check(t *testing.T, checked map[string]*types.Package) *types.Package {
-	fset := token.NewFileSet()
+func (p *listed) check(t *testing.T, s sources, checked map[string]*types.Package) *types.Package {
 	var files []*ast.File
 	for _, name := range p.GoFiles {
-		f, err := parser.ParseFile(fset, filepath.Join(p.Dir, name), nil, parser.SkipObjectResolution)
-		require.NoError(t, err)
-		files = append(files, f)
+		files = append(files, s.parse(t, filepath.Join(p.Dir, name)))
 	}
 	conf := types.Config{
 		IgnoreFuncBodies: p.DepOnly,
@@ -94,7 +107,7 @@ func (p *listed) check(t *testing.T, checked map[string]*types.Package) *types.P
 		conf.GoVersion = "go" + p.Module.GoVersion
 	}
 	path, _, _ := strings.Cut(p.ImportPath, " ") // or the package as its tests see it
-	pkg, _ := conf.Check(path, fset, files, nil)
+	pkg, _ := conf.Check(path, s.fset, files, nil)
 	return pkg
 }
 
