@@ -8,7 +8,7 @@ import (
 )
 
 // TuneForBubbles saves about a third of the CPU time of clusters in bubbles under -short. Their goroutines run in short bursts,
-// so a second processor mostly spins. The full run keeps it, since it finds more interleavings. Call it in TestMain.
+// so a second processor mostly spins. The full run keeps it, since it finds more interleavings. Call it in TestMain. It parses the flags.
 func TuneForBubbles() {
 	debug.SetGCPercent(400)
 	if flag.Parse(); testing.Short() {
