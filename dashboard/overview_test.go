@@ -218,3 +218,15 @@ func TestEveryPageSaysWhatIsWrong(t *testing.T) {
 		testenv.Eventually(t, "the quorum is reported lost", func() bool { return strings.Contains(get(h, "/live").Body.String(), "<strong>No majority</strong>") })
 	})
 }
+
+func TestHistoryRestartsAfterMissedEvents(t *testing.T) {
+	h := &history{owners: make(ownerCache), changeBudget: maxChanges}
+	h.recordChange(quorumlock.Event{Kind: quorumlock.EventSynced})
+	h.recordChange(quorumlock.Event{Kind: quorumlock.EventGranted, Name: "a"})
+	require.Len(t, h.changes, 1)
+	require.NotZero(t, h.completeSince)
+
+	require.True(t, h.recordChange(quorumlock.Event{Kind: quorumlock.EventMissed}))
+	require.Empty(t, h.changes)
+	require.Zero(t, h.completeSince)
+}

@@ -485,6 +485,19 @@ func TestLingerContended(t *testing.T) {
 	})
 }
 
+func TestLingerServesAWaiterFromASnapshot(t *testing.T) {
+	simtest.RunAtLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+		require.NoError(t, simtest.Acquired(t, nodes[4], "idle", quorumlock.Linger(time.Minute)).Release(simtest.Soon(t)))
+		s.Pause(4, true)
+		waiter := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[1].Acquire(simtest.Soon(t), "idle") })
+		simtest.AwaitWaiters(t, nodes[1], "idle", 1)
+		s.CatchUp(4)
+		caughtUp := time.Now()
+		require.NoError(t, (<-waiter).Err)
+		require.Less(t, time.Since(caughtUp), time.Second)
+	})
+}
+
 // A snapshot may have the end of a hold that came from memory and was named in the log since.
 func TestLingerSettledUnderASnapshot(t *testing.T) {
 	simtest.RunAtLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {

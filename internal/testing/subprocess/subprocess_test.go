@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"syscall"
 	"testing"
 	"time"
 
@@ -29,7 +30,7 @@ func TestMain(m *testing.M) {
 	case "fail":
 		fmt.Fprintln(os.Stdout, "out")
 		fmt.Fprintln(os.Stderr, "err")
-		os.Exit(3)
+		syscall.Exit(3) // under -cover, os.Exit can print a warning
 	case "flood":
 		_, _ = os.Stdout.Write(make([]byte, 1<<20))
 	case "parent": // starts a child that ignores its input and shares the parent's output
