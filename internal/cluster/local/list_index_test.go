@@ -232,7 +232,6 @@ func (m measured) Receive() ([]byte, error) {
 
 // Large locks come in small parts, even if all are on one page of the table.
 func TestLargeLocksComeInParts(t *testing.T) {
-	testenv.SkipSlow(t)
 	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		const locks, readers = 40, 40
 		var callers sync.WaitGroup

@@ -190,7 +190,6 @@ func TestThreeLostDisksNeedAnOperator(t *testing.T) {
 
 // A disk of the former cluster has the name and an id of the new one, and must not get its replicas refused.
 func TestDiskOfFormerClusterIsHarmless(t *testing.T) {
-	testenv.SkipSlow(t)
 	t.Run("from Peers", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) { testDiskOfFormerCluster(t, false) })
 	})

@@ -172,7 +172,6 @@ func TestNothingMovesToAnOlderVersion(t *testing.T) {
 
 // Whoever leads is saturated by that.
 func TestLoadThatFollowsTheLeaderCausesNoPingPong(t *testing.T) {
-	testenv.SkipSlow(t)
 	inStarvedSim(t, func(t *testing.T, x *starvedSim) {
 		x.starveBy(func(id uint64) time.Duration {
 			x.Mu.Lock()
