@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/tests/internal/gobuild"
 )
 
@@ -55,7 +54,6 @@ var (
 )
 
 func TestMain(m *testing.M) {
-	testenv.WaitInParallel()
 	if err := buildAndRun(m); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
