@@ -182,6 +182,20 @@ func probeRun(p *probe) {
 	p.recordExit(124, line, cmd, cmd.Wait())
 }
 
+// holdLock returns once the tool runs a command under the lock.
+func holdLock(p *probe, name string) (unlock func()) {
+	const line = "run $NAME -- sh -c $AWAIT_EOF"
+	p.vars["NAME"], p.vars["AWAIT_EOF"] = name, "echo held; exec cat"
+	cmd := p.command(line)
+	stdin, err := cmd.StdinPipe()
+	require.NoError(p.t, err)
+	require.True(p.t, p.start(cmd).Scan(), "%s: the command did not start", line)
+	return func() {
+		require.NoError(p.t, stdin.Close())
+		p.recordExit(0, line, cmd, cmd.Wait())
+	}
+}
+
 func probeWatch(p *probe) {
 	const line = "watch -json watched"
 	cmd := p.command(line)
@@ -191,11 +205,16 @@ func probeWatch(p *probe) {
 		}
 		granted <- out.Text()
 	}()
+	// An event names its owner only while the session exists, so the locks stay held until one is printed.
+	var unlocks []func()
 	testenv.Eventually(p.t, "watch prints a grant", func() bool { // it does not say when it has subscribed
-		p.run(0, "run watched -- true")
+		unlocks = append(unlocks, holdLock(p, "watched/"+strconv.Itoa(len(unlocks))))
 		return len(granted) > 0
 	})
 	p.recordJSON("quorumlock "+line, []byte(<-granted))
+	for _, unlock := range unlocks {
+		unlock()
+	}
 	require.NoError(p.t, cmd.Process.Signal(os.Interrupt))
 	p.recordExit(0, line, cmd, cmd.Wait())
 }

@@ -41,7 +41,7 @@ func main() {
 
 	mux := http.NewServeMux()
 	mux.Handle("/dashboard/", http.StripPrefix("/dashboard", dashboard.New(node, dashboard.Options{
-		MaxHolds: 8, ChangeMembers: true, Authorize: func(*http.Request, dashboard.Action) error { return nil },
+		MaxHolds: 1024, ChangeMembers: true, Authorize: func(*http.Request, dashboard.Action) error { return nil },
 	})))
 	if remoteHandler != nil {
 		mux.Handle("/remote/", http.StripPrefix("/remote", remoteHandler(node)))
