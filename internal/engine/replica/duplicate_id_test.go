@@ -59,6 +59,7 @@ func knows(c *testcluster.Cluster, id uint64, addr string, tell func() error) {
 
 // twin is a process under the id 5: it joins, at an address, and reaches all but some.
 func twin(c *testcluster.Cluster, dir, addr string, without ...uint64) quorumlock.Options {
+	synctest.Wait() // a cut does not stop a dial in progress, which must fail before the twin listens
 	o := c.Replica(1).Options
 	o.ReplicaID, o.Address, o.Members, o.Join, o.Dir = 5, addr, nil, true, dir
 	probe.SetFaults(&o, twinFaults(without...))
