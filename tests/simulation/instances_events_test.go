@@ -27,6 +27,10 @@ func (w *fleet) happen(e Event) {
 		w.scaleTo(d, 1+d.IntN(maxInstances))
 	case rollingUpdate:
 		w.rollOut(d, pods)
+	case earlyShutdown:
+		for !w.over() {
+			w.replaceLastVoter(d)
+		}
 	case badList:
 		t := &listTrouble{pods: pick(d, nil, some), how: pick(d, listFails, listEmpty, listHangs, listJumps, listPinned), at: w.now() - d.upTo(maxAnswerAge)}
 		w.note(func() { f.Note = fmt.Sprint(t.how, " at ", namesOf(t.pods)) })
