@@ -1,9 +1,12 @@
 package peer
 
 import (
+	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
+	"sync"
 )
 
 // authorized reports whether messages may be exchanged with replica, given its disk ID (the ID of its data directory).
@@ -16,7 +19,27 @@ func (t *Transport) authorized(replica uint64, diskID DiskID) bool {
 // and this replica answers that with a rejection.
 func (t *Transport) Evict(addresses map[uint64]string) {
 	t.Disconnect(addresses)
-	t.Probe(t.ctx, addresses)
+	var wg sync.WaitGroup
+	for id, addr := range addresses {
+		if id != t.cfg.Self.Replica {
+			wg.Go(func() { t.notifyEvicted(id, addr) })
+		}
+	}
+	wg.Wait()
+}
+
+// notifyEvicted dials again only if this replica has closed the connection itself, as it does on gossip about a restart
+// of the bound disk. Each retry thus needs a change in the Store, and its handshake is checked like any other.
+func (t *Transport) notifyEvicted(replica uint64, addr string) {
+	for t.ctx.Err() == nil {
+		conn, err := t.Dial(t.ctx, replica, addr)
+		if err == nil {
+			conn.Close()
+		}
+		if !errors.Is(err, net.ErrClosed) {
+			return
+		}
+	}
 }
 
 // Disconnect closes all connections to and from the given replicas.

@@ -4,10 +4,14 @@ import (
 	"fmt"
 	"math"
 	"path/filepath"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testing/simnet"
 )
 
 // A replica that was removed is refused whoever dials, across restarts, by those who
@@ -297,4 +301,23 @@ func TestBookIsFull(t *testing.T) {
 	store.fillHello(&h, func(uint64) time.Duration { return -1 })
 	_, _, err = decodeHello(h.encode())
 	require.NoError(t, err)
+}
+
+// Gossip about the bound disk closes all connections of its ID, even the one that evicts another disk.
+func TestEvictSurvivesADisconnect(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := simnet.New(simnet.Config{})
+		var a *node
+		disconnect := sync.OnceValue(func() error {
+			a.Disconnect(map[uint64]string{2: ""})
+			return nil
+		})
+		a = setup{host: network.NewHost("a"), id: Identity{Replica: 1}, show: disconnect}.start(t)
+		b := setup{host: network.NewHost("b"), id: Identity{Replica: 2}}.start(t)
+		_, err := a.book.Bind(1, map[uint64]DiskID{1: {1}, 2: {99}})
+		require.NoError(t, err)
+
+		a.Evict(map[uint64]string{2: b.addr})
+		require.Equal(t, CodeWrongOrStaleDisk, receive(t, b.refused).Code)
+	})
 }
