@@ -60,17 +60,24 @@ func TestFirstPageFollowsASingletonWhoseReplicaDies(t *testing.T) {
 			c := locktest.New(t, locktest.Config{Replicas: 3, Seed: 1, Options: func(o *quorumlock.Options) {
 				o.ElectionTimeout, o.SessionTTL = time.Second, 10*time.Second
 			}})
-			take(t, c.Node(2), "mailer", quorumlock.Value("old"))
-			for i := range 30 {
-				take(t, c.Node(1), fmt.Sprint("fast/", i))
+			followers, err := c.Followers(t.Context())
+			require.NoError(t, err)
+			survivor, victim := c.Node(followers[0]), followers[1]
+			if firstLook%(3*time.Second) == time.Second { // not always: the slots may move before a page sees a quorum again
+				victim, err = c.Leader(t.Context())
+				require.NoError(t, err)
 			}
-			h := newHandler(c.Node(1), Options{})
+			take(t, c.Node(victim), "mailer", quorumlock.Value("old"))
+			for i := range 30 {
+				take(t, survivor, fmt.Sprint("fast/", i))
+			}
+			h := newHandler(survivor, Options{})
 			elected := make(chan error, 1)
 			go func() {
-				_, err := c.Node(1).Acquire(t.Context(), "mailer", quorumlock.Value("new"))
+				_, err := survivor.Acquire(t.Context(), "mailer", quorumlock.Value("new"))
 				elected <- err
 			}()
-			require.NoError(t, c.Crash(2))
+			require.NoError(t, c.Crash(victim))
 
 			for <-time.After(firstLook); len(elected) == 0; <-time.After(time.Second) {
 				page := decoded[api.Overview](t, get(h, "/cluster.json"))
