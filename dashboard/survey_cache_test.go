@@ -55,7 +55,9 @@ func TestSlowSurveyOutlivesItsPage(t *testing.T) {
 // page reuse its result for long, so the first look at the page comes at various times after the crash.
 func TestFirstPageFollowsASingletonWhoseReplicaDies(t *testing.T) {
 	waited := false
-	for firstLook := time.Duration(0); firstLook < time.Duration(testenv.Sized(6, 1))*time.Second; firstLook += time.Second {
+	for round := range testenv.Sized(6, 1) {
+		firstLook := time.Duration(round) * time.Second
+		crashLeader := round%3 == 1 // not always: the slots may move before a page sees a quorum again
 		synctest.Test(t, func(t *testing.T) {
 			c := locktest.New(t, locktest.Config{Replicas: 3, Seed: 1, Options: func(o *quorumlock.Options) {
 				o.ElectionTimeout, o.SessionTTL = time.Second, 10*time.Second
@@ -63,7 +65,7 @@ func TestFirstPageFollowsASingletonWhoseReplicaDies(t *testing.T) {
 			followers, err := c.Followers(t.Context())
 			require.NoError(t, err)
 			survivor, victim := c.Node(followers[0]), followers[1]
-			if firstLook%(3*time.Second) == time.Second { // not always: the slots may move before a page sees a quorum again
+			if crashLeader {
 				victim, err = c.Leader(t.Context())
 				require.NoError(t, err)
 			}
