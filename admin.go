@@ -234,7 +234,7 @@ func (a *Admin) ForgetJob(ctx context.Context, job string) error {
 	if err := check.ContextAndName(ctx, job); err != nil {
 		return err
 	}
-	return a.node.impl().SessionManager().GroupOf(job).Call(ctx, job, wire.Command{Op: wire.ForgetJob, Name: job, Extras: &wire.Extras{}})
+	return a.node.impl().ForgetJob(ctx, job)
 }
 
 // Backup writes the state of the running cluster to w. Replicas only.

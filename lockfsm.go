@@ -5,6 +5,7 @@ import (
 	"iter"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
@@ -97,7 +98,8 @@ func (n *Node) Clients(ctx context.Context) ([]ClientInfo, error) {
 // Jobs returns the scheduled jobs (see [Node.ClaimTick]) whose names begin with prefix, sorted by name. It is
 // linearizable, and returns the errors of [Node.Describe].
 func (n *Node) Jobs(ctx context.Context, prefix string) ([]JobInfo, error) {
-	return n.impl().Reader().Jobs(ctx, prefix)
+	registers, err := n.impl().Reader().Jobs(ctx, prefix)
+	return cron.FoldMarks(registers), err
 }
 
 // Slots returns the slots of the fast tier, in order. A slot is a partition of the fast names. ([Hold.Slots] is

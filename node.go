@@ -2,6 +2,7 @@ package quorumlock
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -9,7 +10,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/holdctx"
 	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
-	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 )
 
 // A Node is a process's handle on the cluster and its locks. It is a replica, a client or an instance. A replica,
@@ -190,25 +190,17 @@ func (n *Node) ClaimTick(ctx context.Context, job string, tick int64) (bool, err
 // the clock, then call [Admin.ForgetJob].
 //
 // A cluster with Options.Discover may have replaced another, and cannot know all that was claimed there. So ClaimTime
-// returns false for a time before the cluster began to grant locks, and logs that. For the same reason it waits until
-// the planned time, if that is still to come by this process's clock or, at an instance, by those of most instances.
+// returns false for a time before the cluster began to grant locks. It logs that, counts it in Stats.Jobs, and [Node.Jobs]
+// shows the run as skipped. For the same reason it waits until the planned time, if that is still to come by this
+// process's clock or, at an instance, by those of most instances.
+//
+// ClaimTime is for programs that have a scheduler. Others should use [github.com/quorumlock/quorumlock/election.Cron].
 func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error) {
-	if planned.IsZero() {
-		return false, check.Invalid("planned", "the zero time", "must be the planned time of the run")
+	claimed, err := n.impl().ClaimTime(ctx, job, planned)
+	if errors.Is(err, node.ErrSkipped) {
+		return false, nil
 	}
-	now := n.impl().SessionManager().Clock.Now()
-	if planned.Sub(now) > limits.MaxTickAhead {
-		return false, &TickError{Job: job, Planned: planned, Now: now}
-	}
-	claimed, last, err := n.impl().ClaimTime(ctx, job, planned)
-	if err != nil || claimed {
-		return claimed, err
-	}
-	now = n.impl().SessionManager().Clock.Now() // other processes may have claimed later runs during the call
-	if time.UnixMilli(last.Tick).Sub(now) > limits.MaxTickAhead {
-		return false, &TickError{Job: job, Planned: planned, Now: now, Last: last}
-	}
-	return false, nil
+	return claimed, err
 }
 
 // Status returns the node's local view of the cluster. It contacts no other replica and does not block, so the result

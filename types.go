@@ -159,6 +159,16 @@ const (
 // See [locktype.NameCount] for its fields.
 type NameCount = locktype.NameCount
 
+// JobStats describe a scheduled job.
+//
+// See [locktype.JobStats] for its fields.
+type JobStats = locktype.JobStats
+
+// ElectionStats describe this process's part in an election.
+//
+// See [locktype.ElectionStats] for its fields.
+type ElectionStats = locktype.ElectionStats
+
 // A Histogram counts values in buckets whose bounds are powers of two.
 //
 // See [locktype.Histogram] for its fields.

@@ -100,6 +100,14 @@ type JobInfo struct {
 	Tick      int64     // number of the run; with Node.ClaimTime, its Unix time in milliseconds
 	Replica   uint64    // the process that claimed the tick, as in Holder
 	ClaimedAt time.Time // wall clock time of that process; for display
+
+	// Skipped means that Node.ClaimTime gave the run to nobody, because it was planned before this cluster began.
+	Skipped bool `json:",omitempty"`
+	// Failed means that the run, which is one of election.Cron, has failed or lost its process, and has not succeeded since.
+	Failed bool `json:",omitempty"`
+	// Restored means that the tick is from a backup or an earlier cluster. Replica is then the one that restored it, and
+	// Skipped is unknown.
+	Restored bool `json:",omitempty"`
 }
 
 // Ahead returns how far the tick is after now, if the tick looks like a Unix time between the years 2001 and 2286 in

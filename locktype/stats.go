@@ -57,6 +57,31 @@ type Stats struct {
 	// Busiest lists the most requested names, the busiest first. All counts are halved after every 131,072 calls, so
 	// recent calls weigh more.
 	Busiest []NameCount
+
+	// Jobs has the jobs for which this process is running election.Cron, by name. It also has those of which
+	// Node.ClaimTime has skipped a run here. Beyond 1,000 jobs, the latter share the empty name.
+	Jobs map[string]JobStats
+	// Elections has the elections for which this process is running election.Run, by name. Like Jobs, it counts before Since too.
+	Elections map[string]ElectionStats
+}
+
+// JobStats describe a scheduled job. Only election.Cron sets other fields than Skips.
+type JobStats struct {
+	// LastSuccess is when the last successful run ended, in any process. It is zero if none is known.
+	LastSuccess time.Time
+	// Due is the first planned time after the last successful run, so it stays in the past while the job is overdue. In the
+	// process that makes the first attempt, it is one planned time later. It is zero if no run is planned.
+	Due time.Time
+
+	LastDuration time.Duration // gauge: of the last attempt in this process, or 0
+	Failures     uint64        // attempts that failed in this process, and runs that it found abandoned by another
+	Skips        uint64        // planned runs that this process found missed, and that will not be made up
+}
+
+// ElectionStats describe this process's part in an election.
+type ElectionStats struct {
+	Leading  bool   // gauge
+	Failures uint64 // terms that were lost, or that an error of the function or the health check ended
 }
 
 // A Refusal is the reason why an acquire was not granted. Its value is used as a label in metrics and traces.

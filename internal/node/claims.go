@@ -2,51 +2,84 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/cron"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// ClaimTime claims the run of a job that is planned for the given time. Its results are those of
-// session.Manager.ClaimTick.
+// ErrSkipped is the result of a claim that the public ClaimTime reports only as false.
+var ErrSkipped = errors.New("it was planned before this cluster began, and an earlier cluster may have run it")
+
+// ClaimTime implements the public method, except that it returns ErrSkipped to every caller of a skipped run.
+func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error) {
+	m := n.manager
+	if planned.IsZero() {
+		return false, check.Invalid("planned", "the zero time", "must be the planned time of the run")
+	}
+	if now := m.Clock.Now(); planned.Sub(now) > limits.MaxTickAhead {
+		return false, &locktype.TickError{Job: job, Planned: planned, Now: now}
+	}
+	won, last, err := n.ClaimRun(ctx, job, planned)
+	now := m.Clock.Now() // other processes may have claimed later runs during the call
+	switch {
+	case errors.Is(err, ErrSkipped):
+		m.Log.Warn("skipping a run that was planned before this cluster began: an earlier cluster may have granted it", "job", job, "planned", planned)
+		n.jobs.Update(job, func(s *locktype.JobStats) { s.Skips++ })
+	case err == nil && last.Skipped:
+		err = skipError(job, planned)
+	case err == nil && !won && time.UnixMilli(last.Tick).Sub(now) > limits.MaxTickAhead:
+		err = &locktype.TickError{Job: job, Planned: planned, Now: now, Last: last}
+	}
+	return won, err
+}
+
+// ClaimRun claims the run of a job that is planned for the given time. Its results are those of
+// session.Manager.ClaimTick, and ErrSkipped for the one caller that has skipped the run.
 //
 // A cluster of instances may have replaced another without knowing its claims. So no run is claimed before its time, and
 // none that was planned before the cluster's start. See docs/design/discovery.md, "What a new cluster takes over".
-func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (won bool, last locktype.JobInfo, err error) {
-	m := n.manager
+func (n *Node) ClaimRun(ctx context.Context, job string, planned time.Time) (won bool, last locktype.JobInfo, err error) {
 	if err := check.ContextAndName(ctx, job); err != nil {
 		return false, last, err
 	}
-	if _, applies := n.claimsFrom(); applies {
+	if _, applies := n.ClaimsFrom(); applies {
 		if err := n.awaitPlannedTime(ctx, job, planned.Round(0)); err != nil { // the wall clock decides
 			return false, last, err
 		}
 	}
-	won, last, err = m.ClaimTick(ctx, job, planned.UnixMilli())
+	won, last, err = n.manager.ClaimTime(ctx, job, planned)
+	if _, isInstance := n.role.(*Instance); won && isInstance { // a remote client's session would count against its quota
+		n.manager.PublishOwner()
+	}
 	// The cluster may have been replaced during the call, so its start is read afterwards.
-	if from, _ := n.claimsFrom(); won && planned.Before(from) {
-		m.Log.Warn("skipping a run that was planned before this cluster began: an earlier cluster may have granted it", "job", job, "planned", planned)
-		return false, last, nil
+	if from, _ := n.ClaimsFrom(); won && planned.Before(from) {
+		return false, last, skipError(job, planned)
 	}
 	return won, last, err
+}
+
+func skipError(job string, planned time.Time) error {
+	return fmt.Errorf("quorumlock: job %q: skipped the run of %s: %w", job, planned.UTC().Format(time.RFC3339Nano), ErrSkipped)
 }
 
 // awaitPlannedTime waits until this process's clock, and at an instance most others too, have reached planned. A clock
 // that is ahead would otherwise claim a future run, and so block all before it.
 func (n *Node) awaitPlannedTime(ctx context.Context, job string, planned time.Time) error {
-	m, lead := n.manager, func() time.Duration { return 0 }
-	if in, ok := n.role.(*Instance); ok {
-		if err := in.await(ctx, in.discovery.ClocksCompared()); err != nil {
-			return err
-		}
-		lead = in.discovery.ClockLead
+	m := n.manager
+	if err := n.AwaitClockLead(ctx); err != nil {
+		return err
 	}
 	for {
 		wait := planned.Sub(m.Clock.Now())
 		if wait <= 0 {
-			wait = min(wait+max(lead(), 0), time.Second) // the lead may be corrected
+			wait = min(wait+max(n.ClockLead(), 0), time.Second) // the lead may be corrected
 		}
 		switch {
 		case wait <= 0:
@@ -59,8 +92,24 @@ func (n *Node) awaitPlannedTime(ctx context.Context, job string, planned time.Ti
 	}
 }
 
-// claimsFrom returns the first planned time that may be claimed, and whether the node belongs to a cluster of instances.
-func (n *Node) claimsFrom() (from time.Time, applies bool) {
+// AwaitClockLead waits until ClockLead is known.
+func (n *Node) AwaitClockLead(ctx context.Context) error {
+	if in, ok := n.role.(*Instance); ok {
+		return in.await(ctx, in.discovery.ClocksCompared())
+	}
+	return nil
+}
+
+// ClockLead returns by how much this process's wall clock is known to be ahead of most others. Only instances compare clocks.
+func (n *Node) ClockLead() time.Duration {
+	if in, ok := n.role.(*Instance); ok {
+		return in.discovery.ClockLead()
+	}
+	return 0
+}
+
+// ClaimsFrom returns the first planned time that may be claimed, and whether the node belongs to a cluster of instances.
+func (n *Node) ClaimsFrom() (from time.Time, applies bool) {
 	switch role := n.role.(type) {
 	case *Instance:
 		return role.ClaimsFrom(), true
@@ -68,4 +117,26 @@ func (n *Node) claimsFrom() (from time.Time, applies bool) {
 		from = role.ClaimsFrom()
 	}
 	return from, !from.IsZero()
+}
+
+// ForgetJob deletes the register of a job, and then the marks of election.Cron.
+func (n *Node) ForgetJob(ctx context.Context, job string) error {
+	forget := func(name string) error {
+		return n.manager.GroupOf(name).Call(ctx, name, wire.Command{Op: wire.ForgetJob, Name: name, Extras: &wire.Extras{}})
+	}
+	result := forget(job)
+	if result != nil && !errors.Is(result, errs.ErrNotHeld) || len(job) > cron.MaxName {
+		return result
+	}
+	registers, err := n.reader.Jobs(ctx, job+cron.MarkPrefix)
+	if err != nil && !errors.Is(err, errs.ErrDenied) { // a client may be allowed to manage only the job's own name
+		return err
+	}
+	for _, name := range cron.MarksOf(job, registers) {
+		if err := forget(name); err != nil && !errors.Is(err, errs.ErrNotHeld) {
+			return err
+		}
+		result = nil
+	}
+	return result
 }

@@ -26,6 +26,9 @@ type Node struct {
 	tracer   Tracer // may be nil
 	role     Role
 	warnings *addedWarnings
+
+	jobs      *NamedStats[locktype.JobStats]
+	elections *NamedStats[locktype.ElectionStats]
 }
 
 // A Role is the behavior that a Replica, a Client and an Instance implement differently.
@@ -47,7 +50,8 @@ type Role interface {
 }
 
 func newNode(m *session.Manager, fastTier *fast.Tier, reader protocol.Reader, tracer Tracer, r Role) *Node {
-	n := &Node{manager: m, fastTier: fastTier, reader: reader, tracer: tracer, role: r, warnings: new(addedWarnings)}
+	n := &Node{manager: m, fastTier: fastTier, reader: reader, tracer: tracer, role: r, warnings: new(addedWarnings),
+		jobs: new(NamedStats[locktype.JobStats]), elections: new(NamedStats[locktype.ElectionStats])}
 	m.SetRouter(n)
 	return n
 }
@@ -155,6 +159,7 @@ func fillDeprecated(s *locktype.Status) {
 func (n *Node) Stats() locktype.Stats {
 	s := n.manager.Stats()
 	n.role.addStats(&s)
+	s.Jobs, s.Elections = n.jobs.snapshot(), n.elections.snapshot()
 	return s
 }
 

@@ -196,6 +196,7 @@ func newReplica(c Config, engineCfg *replica.Config) *Replica {
 		// each member's disk ID (the random ID of its data directory).
 		OnExpiryCheck: func(group int) { r.Roster.BindDiskIDs(group) },
 	})
+	r.local.ClaimsFrom = c.claimsFrom
 	r.Monitor = members.NewMonitor(r.local, engineCfg)
 	r.Roster = members.NewRoster(r.local, r.Monitor)
 	r.fast = fast.NewReplicaTier(r.local, r.Monitor)
@@ -206,7 +207,7 @@ func newReplica(c Config, engineCfg *replica.Config) *Replica {
 	// QuorumContext returns a context that is canceled when this replica loses the quorum.
 	r.Server = server.NewReplica(r.local.State, tenants, server.ReplicaConfig{
 		Reader: r.fast, Members: r.Roster.List, Quorum: r.Monitor.QuorumContext, Slots: r.fast,
-		ClaimsFrom: c.claimsFrom, GuardLink: c.guardLink, MaxTTL: c.maxRemoteTTL,
+		GuardLink: c.guardLink, MaxTTL: c.maxRemoteTTL,
 	})
 	r.Service = lockservice.NewReplica(r.local.State, tenants, r.fast /* reader */, r.fast /* forwards calls to slot owners */, c.maxRemoteTTL)
 	return r

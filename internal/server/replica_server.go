@@ -36,10 +36,7 @@ type ReplicaConfig struct {
 	Quorum  func() context.Context // returns a context that ends once this replica knows that it has no quorum
 	Slots   Slots
 
-	// These fields are set in a cluster of instances. See protocol.Welcome.
-	ClaimsFrom int64
-	MaxTTL     time.Duration
-
+	MaxTTL    time.Duration                 // set in a cluster of instances: see protocol.Welcome
 	GuardLink func(link.Stream) link.Stream // wraps each link; may be nil
 }
 
@@ -130,7 +127,7 @@ func (r *Replica) serveMainLink(cc *clientConn, clusterID string) error {
 
 // fillWelcome advertises multiplexed streams, the likely slot owners, and the first run that may be claimed.
 func (r *Replica) fillWelcome(_ *clientConn, w *protocol.Welcome) {
-	w.SupportsStreams, w.Owners, w.ClaimsFrom = true, r.cfg.Slots.LikelyOwners(), r.cfg.ClaimsFrom
+	w.SupportsStreams, w.Owners, w.ClaimsFrom = true, r.cfg.Slots.LikelyOwners(), r.local.ClaimsFrom
 }
 
 // limitRemoteClient tells a client that is no instance the limit on its TTL, if the cluster has one. It rejects a client

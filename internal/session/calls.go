@@ -20,14 +20,15 @@ type callTable struct {
 	pending    map[uint64]*pendingCall // by call number
 }
 
+// add numbers a call, within the range that its CallID selects.
 func (t *callTable) add(command wire.Command) *pendingCall {
 	if t.pending == nil {
 		t.pending = make(map[uint64]*pendingCall)
 	}
 	t.lastNumber++
-	command.Extras.CallID = t.lastNumber
+	command.Extras.CallID = command.Extras.CallID&wire.ClaimTimeCalls | t.lastNumber
 	pc := &pendingCall{command: command, reply: make(chan Reply, 1)}
-	t.pending[t.lastNumber] = pc
+	t.pending[command.Extras.CallID] = pc
 	return pc
 }
 

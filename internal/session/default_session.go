@@ -33,6 +33,9 @@ func (m *Manager) ensureDefaultSession(ctx context.Context) (*Session, error) {
 	}
 }
 
+// PublishOwner opens the default session in the background. Only a session tells the cluster a process's owner name.
+func (m *Manager) PublishOwner() { m.openDefaultSession() }
+
 // openDefaultSession starts to open the default session, unless an attempt is in progress or has succeeded since the
 // caller checked. A second session would be unreferenced and renewed forever.
 func (m *Manager) openDefaultSession() *pendingOpen {

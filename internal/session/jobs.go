@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
@@ -11,15 +12,23 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// ClaimTick tries to claim a tick (one scheduled run) of a job for this process. If the claim fails, last describes the
-// job's last claimed tick.
+// ClaimTick tries to claim a tick of a job for this process. If the claim fails, last describes the job's last claimed tick.
 func (m *Manager) ClaimTick(ctx context.Context, job string, tick int64) (won bool, last locktype.JobInfo, err error) {
+	return m.claim(ctx, job, wire.Extras{Tick: tick})
+}
+
+// ClaimTime is ClaimTick for a caller that skips the run if it was planned before the cluster began.
+func (m *Manager) ClaimTime(ctx context.Context, job string, planned time.Time) (won bool, last locktype.JobInfo, err error) {
+	return m.claim(ctx, job, wire.Extras{Tick: planned.UnixMilli(), CallID: wire.ClaimTimeCalls})
+}
+
+func (m *Manager) claim(ctx context.Context, job string, claim wire.Extras) (won bool, last locktype.JobInfo, err error) {
 	self := m.ID()
-	if won, err = m.proposeTick(ctx, job, tick); err != nil || won {
+	if won, err = m.proposeTick(ctx, job, claim); err != nil || won {
 		return won, last, err
 	}
 	last = m.backend.LastTick(ctx, job)
-	if last.Tick == tick && last.Replica == self.Replica && m.ID() != self {
+	if last.Tick == claim.Tick && last.Replica == self.Replica && m.ID() != self {
 		// The tick was claimed under this process's former ID: during the call the cluster forgot the client, which
 		// then registered under a new client number (the Replica field). Either this call or a concurrent one won the
 		// tick, so reporting a win could run it twice.
@@ -31,12 +40,12 @@ func (m *Manager) ClaimTick(ctx context.Context, job string, tick int64) (won bo
 
 // proposeTick reports whether this process has won the tick. It is not an error if this tick or a later one was already
 // claimed.
-func (m *Manager) proposeTick(ctx context.Context, job string, tick int64) (bool, error) {
+func (m *Manager) proposeTick(ctx context.Context, job string, claim wire.Extras) (bool, error) {
 	if err := check.ContextAndName(ctx, job); err != nil {
 		return false, err
 	}
 	g := m.GroupOf(job)
-	cause, err := g.callForCause(ctx, job, wire.Command{Op: wire.ClaimTick, Name: job, Extras: &wire.Extras{Tick: tick}})
+	cause, err := g.callForCause(ctx, job, wire.Command{Op: wire.ClaimTick, Name: job, Extras: &claim})
 	if err != nil || cause == lockfsm.CauseTickTaken {
 		return false, err
 	}

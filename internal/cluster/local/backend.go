@@ -90,7 +90,7 @@ func blockingName(claim *queue.Claim, fallback string) string {
 func (ls *State) LastTick(_ context.Context, job string) (info locktype.JobInfo) {
 	ls.GroupOf(job).Machine.View(func(state lockfsm.View) {
 		if j := state.Job(job); j != nil {
-			info = machine.JobInfo(j)
+			info = machine.JobInfo(j, ls.ClaimsFrom)
 		}
 	})
 	return info

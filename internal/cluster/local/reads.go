@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -95,7 +96,7 @@ func (ls *State) Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, e
 		g.Machine.View(func(state lockfsm.View) {
 			for j := range state.Jobs() {
 				if strings.HasPrefix(j.Name, prefix) {
-					infos = append(infos, machine.JobInfo(j))
+					infos = append(infos, machine.JobInfo(j, ls.ClaimsFrom))
 				}
 			}
 		})
@@ -182,8 +183,8 @@ func (ls *State) JobWarnings() (warnings []string) {
 	for _, g := range ls.Groups {
 		g.Machine.View(func(state lockfsm.View) {
 			for j := range state.Jobs() {
-				ahead := machine.JobInfo(j).Ahead(now)
-				if ahead <= limits.MaxTickAhead {
+				ahead := machine.JobInfo(j, ls.ClaimsFrom).Ahead(now)
+				if _, mark := cron.CutMark(j.Name); ahead <= limits.MaxTickAhead || mark != "" {
 					continue
 				}
 				if len(warnings) == maxWarnings {

@@ -22,6 +22,8 @@ type State struct {
 	Manager *session.Manager
 	Groups  []*Group
 
+	ClaimsFrom int64 // see protocol.Welcome; set before Start
+
 	logs         Logs
 	hooks        Hooks
 	observers    []Observer

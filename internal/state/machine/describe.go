@@ -99,8 +99,11 @@ func PermitIndexes(indexes []uint32) (ints []int) {
 	return ints
 }
 
-// JobInfo converts the record of a scheduled job to its API form. Tick identifies the last run that a process took on,
-// and ClaimedAt is when it did so.
-func JobInfo(j *wire.Job) locktype.JobInfo {
-	return locktype.JobInfo{Name: j.Name, Tick: j.Tick, Replica: j.By.Replica, ClaimedAt: time.UnixMilli(j.At)}
+// JobInfo converts the record of a job to its API form. claimsFrom is the first planned time that the cluster does not
+// skip, or 0.
+func JobInfo(j *wire.Job, claimsFrom int64) locktype.JobInfo {
+	return locktype.JobInfo{
+		Name: j.Name, Tick: j.Tick, Replica: j.By.Replica, ClaimedAt: time.UnixMilli(j.At),
+		Skipped: j.Call >= wire.ClaimTimeCalls && claimsFrom != 0 && j.Tick < claimsFrom, Restored: j.Call == 0,
+	}
 }

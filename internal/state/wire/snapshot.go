@@ -39,9 +39,13 @@ type Job struct {
 	Name string
 	Tick int64
 	By   sessions.ID // the claiming process; Seq is 0
-	Call uint64      // call number within that process
+	Call uint64      // call number within that process; 0 if the job was restored
 	At   int64       // Unix milliseconds, for display
 }
+
+// ClaimTimeCalls begins the range of call numbers that Node.ClaimTime uses. Every version stores the number unchanged, so
+// a Job shows whether its claim was subject to skipping.
+const ClaimTimeCalls = 1 << 63
 
 // headFields returns the number of fields in a head of the given version. Versions 2, 3, 4 and 6 each added one, and
 // version 10 added three.

@@ -16,6 +16,7 @@ var mayImport = map[string][]string{
 	// Small packages that several layers use.
 	"internal/pkg/...":       {},
 	"internal/pkg/check":     {"locktype", "internal/state/wire", "internal/pkg/limits", "internal/pkg/shard"},
+	"internal/pkg/cron":      {"locktype", "internal/state/wire", "internal/pkg/check"},
 	"internal/pkg/errs":      {"sessions", "internal/engine/raft"},
 	"internal/pkg/histogram": {"locktype"},
 	"internal/pkg/limits":    {"internal/state/wire"},
@@ -56,26 +57,27 @@ var mayImport = map[string][]string{
 	".":                          role("internal/node", "internal/cluster/backup", "internal/cluster/members", "internal/holdctx", "internal/session", "internal/session/quota", "internal/protocol", "internal/engine/...", "internal/boottime", "internal/link"),
 
 	// Packages built on the public API.
-	"app":                {".", "fencing", "internal/node", "internal/pkg/hostport", "internal/typed"},
-	"election":           {"internal/pkg/backoff", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
-	"dashboard":          {".", "dashboard/api", "sessions", "fencing", "internal/typed", "internal/node", "internal/protocol"},
-	"dashboard/...":      {}, // programs that read the JSON link no Raft
-	"cmd/...":            {"internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed"},
-	"adapters/...":       {".", "fencing", "adapters/internal/...", "locktest"},
-	"adapters/redistier": {".", "fencing", "internal/boottime", "internal/holdctx"},
-	"metrics":            {"."},
-	"metrics/...":        {".", "metrics", "locktest", "fencing"},
-	"tracing":            {"."},
-	"remote":             {".", "fencing", "remote/quorumlockv1", "remote/quorumlockv1/...", "internal/link", "internal/typed"},
-	"remote/...":         {"remote/..."},
-	"remote/regions":     {".", "remote", "fencing"},
-	"locktest":           {".", "sessions", "fencing", "internal/link", "internal/testing/lab", "internal/testing/probe", "internal/testing/simnet"},
-	"examples/...":       {".", "app", "metrics", "election", "locktest", "dashboard", "remote", "sessions", "fencing", "fencing/...", "internal/testing/crew", "internal/testing/ports"},
-	"examples/torture":   {"tests/torture"},
-	"bench":              {".", "remote", "fencing", "internal/pkg/shard", "internal/testing/lab", "internal/testing/probe", "internal/testing/ports", "internal/testing/subprocess"},
+	"app":                    {".", "fencing", "internal/node", "internal/pkg/hostport", "internal/typed"},
+	"election":               {"internal/pkg/backoff", "internal/pkg/check", "internal/pkg/cron", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
+	"dashboard":              {".", "dashboard/api", "sessions", "fencing", "internal/typed", "internal/node", "internal/protocol"},
+	"dashboard/...":          {}, // programs that read the JSON link no Raft
+	"cmd/...":                {"internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed"},
+	"adapters/...":           {".", "fencing", "adapters/internal/...", "locktest"},
+	"adapters/internal/once": {".", "internal/node", "internal/pkg/cron"},
+	"adapters/redistier":     {".", "fencing", "internal/boottime", "internal/holdctx"},
+	"metrics":                {"."},
+	"metrics/...":            {".", "metrics", "locktest", "fencing"},
+	"tracing":                {"."},
+	"remote":                 {".", "fencing", "remote/quorumlockv1", "remote/quorumlockv1/...", "internal/link", "internal/typed"},
+	"remote/...":             {"remote/..."},
+	"remote/regions":         {".", "remote", "fencing"},
+	"locktest":               {".", "sessions", "fencing", "internal/link", "internal/testing/lab", "internal/testing/probe", "internal/testing/simnet"},
+	"examples/...":           {".", "app", "metrics", "election", "locktest", "dashboard", "remote", "sessions", "fencing", "fencing/...", "internal/testing/crew", "internal/testing/ports"},
+	"examples/torture":       {"tests/torture"},
+	"bench":                  {".", "remote", "fencing", "internal/pkg/shard", "internal/testing/lab", "internal/testing/probe", "internal/testing/ports", "internal/testing/subprocess"},
 
 	// Examples that supervise child processes. Those that users copy must not import the supervisor.
-	"examples/cron":    {".", "internal/testing/ports", "internal/testing/subprocess"},
+	"examples/cron":    {".", "election", "fencing", "internal/testing/ports", "internal/testing/subprocess"},
 	"examples/gateway": {".", "remote", "fencing", "internal/testing/ports", "internal/testing/subprocess"},
 
 	// Test support. A package that is not named has only tests, or imports nothing of this module.

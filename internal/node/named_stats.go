@@ -1,0 +1,76 @@
+package node
+
+import (
+	"sync"
+
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// NamedStats holds the statistics of a node's jobs or elections. Each becomes a series of metrics, so it lasts only while
+// it is retained. The zero value is empty.
+type NamedStats[T any] struct {
+	mu      sync.Mutex
+	entries map[string]*statsEntry[T]
+}
+
+type statsEntry[T any] struct {
+	stats T
+	refs  int
+}
+
+// JobStats returns the source of Stats.Jobs.
+func (n *Node) JobStats() *NamedStats[locktype.JobStats] { return n.jobs }
+
+// ElectionStats returns the source of Stats.Elections.
+func (n *Node) ElectionStats() *NamedStats[locktype.ElectionStats] { return n.elections }
+
+// Retain keeps the statistics of a name until release is called.
+func (s *NamedStats[T]) Retain(name string) (release func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e := s.entryLocked(name)
+	e.refs++
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if e.refs--; e.refs == 0 {
+			delete(s.entries, name)
+		}
+	}
+}
+
+// maxUnretained bounds the names that nothing releases.
+const maxUnretained = 1000
+
+// Update changes the statistics of a name. It adds an unknown name for good, or uses the empty name if there are too many.
+func (s *NamedStats[T]) Update(name string, update func(*T)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.entries[name] == nil && len(s.entries) >= maxUnretained {
+		name = ""
+	}
+	update(&s.entryLocked(name).stats)
+}
+
+func (s *NamedStats[T]) entryLocked(name string) *statsEntry[T] {
+	if s.entries == nil {
+		s.entries = make(map[string]*statsEntry[T])
+	}
+	if s.entries[name] == nil {
+		s.entries[name] = new(statsEntry[T])
+	}
+	return s.entries[name]
+}
+
+func (s *NamedStats[T]) snapshot() map[string]T {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.entries) == 0 {
+		return nil
+	}
+	all := make(map[string]T, len(s.entries))
+	for name, e := range s.entries {
+		all[name] = e.stats
+	}
+	return all
+}

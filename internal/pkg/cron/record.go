@@ -1,0 +1,114 @@
+package cron
+
+import (
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// The suffixes of a job's marks. Clusters and backups store them, so they must not change.
+const (
+	MarkPrefix    = "#cron-"
+	ScheduleMark  = MarkPrefix + "schedule"  // a Registration
+	SucceededMark = MarkPrefix + "succeeded" // the planned time of the last run that succeeded
+	FailedMark    = MarkPrefix + "failed"    // the planned time of the last run that failed
+)
+
+// marks begins with the registration. Left over alone, it would make all runs since then look missed.
+var marks = [...]string{ScheduleMark, FailedMark, SucceededMark}
+
+// MaxName is the length of the longest job name that leaves room for the suffixes.
+const MaxName = wire.MaxName - len(SucceededMark)
+
+// MarksOf returns the names of a job's marks in a list of registers, in the order in which to delete them.
+func MarksOf(job string, registers []locktype.JobInfo) (names []string) {
+	for _, mark := range marks {
+		if slices.ContainsFunc(registers, func(r locktype.JobInfo) bool { return r.Name == job+mark }) {
+			names = append(names, job+mark)
+		}
+	}
+	return names
+}
+
+// CutMark splits the name of a register into its job and the suffix of its mark, which is empty if it is no mark.
+func CutMark(name string) (job, mark string) {
+	for _, mark := range marks {
+		if job, ok := strings.CutSuffix(name, mark); ok {
+			return job, mark
+		}
+	}
+	return name, ""
+}
+
+// FoldMarks removes the marks from a list of registers, and sets JobInfo.Failed from them.
+func FoldMarks(registers []locktype.JobInfo) []locktype.JobInfo {
+	ticks := make(map[string]int64)
+	jobs := slices.DeleteFunc(registers, func(r locktype.JobInfo) bool {
+		_, mark := CutMark(r.Name)
+		if mark != "" {
+			ticks[r.Name] = r.Tick
+		}
+		return mark != ""
+	})
+	for i, j := range jobs {
+		failed, ok := ticks[j.Name+FailedMark]
+		hasSucceeded := ticks[j.Name+SucceededMark] >= j.Tick
+		jobs[i].Failed = ok && failed == j.Tick && !hasSucceeded
+		jobs[i].Skipped = j.Skipped && !hasSucceeded // a process with AtLeastOnce has made it up
+	}
+	return jobs
+}
+
+// A Record is what the cluster stores of one job. A register that does not exist has the zero value.
+type Record struct {
+	Claimed, Succeeded, Failed locktype.JobInfo
+	Registration               Registration
+	IsRestored                 bool // the Registration is from another cluster, which may have had later claims
+}
+
+// RecordOf picks the record of a job from a list of registers.
+func RecordOf(job string, registers []locktype.JobInfo) (r Record) {
+	for _, register := range registers {
+		switch name, mark := CutMark(register.Name); {
+		case name != job:
+		case mark == ScheduleMark:
+			r.Registration, r.IsRestored = parseRegistration(register.Tick), register.Restored
+		case mark == SucceededMark:
+			r.Succeeded = register
+		case mark == FailedMark:
+			r.Failed = register
+		default:
+			r.Claimed = register
+		}
+	}
+	return r
+}
+
+// last returns the planned time of the last claimed run. The marks count too, since ForgetJob deletes them last.
+func (r *Record) last() int64 { return max(r.Claimed.Tick, r.Succeeded.Tick, r.Failed.Tick) }
+
+func (r *Record) isRegistered() bool { return r.Registration != Registration{} }
+
+// LastSuccess returns when the last successful run ended, or the zero time.
+func (r *Record) LastSuccess() time.Time { return r.Succeeded.ClaimedAt }
+
+// A Registration says that the runs of one schedule are expected after a time.
+type Registration struct {
+	Since       int64
+	Fingerprint uint32 // see Schedule.fingerprint
+}
+
+const fingerprintBits = 20
+
+// Tick encodes r so that a later registration is larger. It is negative, so that no release takes it for a time in the future.
+func (r Registration) Tick() int64 {
+	return math.MinInt64 | r.Since<<fingerprintBits | int64(r.Fingerprint)
+}
+
+func parseRegistration(tick int64) Registration {
+	return Registration{Since: tick & math.MaxInt64 >> fingerprintBits, Fingerprint: uint32(tick & (1<<fingerprintBits - 1))}
+}
