@@ -1,4 +1,5 @@
-// Package election runs a function on exactly one replica, and fails over to another replica when that one dies.
+// Package election runs a function in at most one process, and fails over to another when that one dies. [Run] is for
+// a function that runs all the time, and [Cron] for one that runs on a schedule.
 //
 //	err := election.Run(ctx, node, "exporter", func(ctx context.Context, term *election.Term) error {
 //		return export(ctx, term.Token()) // until ctx ends

@@ -13,7 +13,8 @@ import (
 	"github.com/quorumlock/quorumlock"
 )
 
-// An Option configures Run or Campaign. Campaign uses only Value. A nil Option is ignored.
+// An Option configures Run, Campaign or Cron. Campaign uses only Value, and Cron accepts only Logger and AtLeastOnce. A nil
+// Option is ignored.
 //
 // Below, "the lead function" means the function passed to Run.
 type Option func(*config)
@@ -30,6 +31,7 @@ type config struct {
 	preferNewest   bool
 	retry          bool
 	maxBackoff     time.Duration // the longest delay before the next campaign
+	atLeastOnce    bool
 }
 
 const (
@@ -44,12 +46,32 @@ const (
 func newConfig(opts []Option) config {
 	host, _ := os.Hostname() // on error, only the process ID is published
 	c := config{value: host + "/" + strconv.Itoa(os.Getpid()), grace: defaultGrace, maxBackoff: defaultMaxBackoff, log: slog.New(slog.DiscardHandler)}
+	c.apply(opts)
+	return c
+}
+
+func (c *config) apply(opts []Option) {
 	for _, opt := range opts {
 		if opt != nil {
-			opt(&c)
+			opt(c)
 		}
 	}
-	return c
+}
+
+// checkForCron rejects the options of Run, in a config without defaults.
+func (c *config) checkForCron() error {
+	for _, o := range []struct {
+		name  string
+		isSet bool
+	}{
+		{"Retry", c.retry}, {"Value", c.value != ""}, {"Health", c.healthCheck != nil}, {"Grace", c.grace != 0},
+		{"OnIgnored", c.onStuck != nil}, {"Watchdog", c.stuckTerms != nil}, {"Yield", c.acceptYield != nil}, {"PreferNewest", c.preferNewest},
+	} {
+		if o.isSet {
+			return &quorumlock.InvalidError{What: "option", Value: o.name, Rule: "is for Run: Cron accepts Logger, and AtLeastOnce to repeat a failed run"}
+		}
+	}
+	return nil
 }
 
 // Value sets the text that is published with the campaign (the wait for the election's lock) and with each term (period
@@ -60,8 +82,8 @@ func Value(value string) Option { return func(c *config) { c.value = value } }
 
 // Logger sets the logger for the start and end of terms and for errors that Run handles. As with
 // quorumlock.Options.Logger, the handler runs in its own goroutine: if it blocks, log lines are dropped, but neither a
-// term nor the callback for a stuck lead function (OnIgnored) is delayed. By default, or if log is nil, nothing is
-// logged.
+// term nor the callback for a stuck lead function (OnIgnored) is delayed. By default, or if log is nil, Run logs
+// nothing. [Cron] has its own default.
 func Logger(log *slog.Logger) Option {
 	return func(c *config) {
 		if log != nil {
@@ -130,6 +152,13 @@ func PreferNewest() Option { return func(c *config) { c.preferNewest = true } }
 func Retry(maxBackoff time.Duration) Option {
 	return func(c *config) { c.retry, c.maxBackoff = true, max(maxBackoff, minBackoff) }
 }
+
+// AtLeastOnce makes Cron repeat a run that has failed or whose process has died, until it succeeds or the next run is due.
+// The delay doubles from a second to about a minute, and is shorter if runs are less than 10 s apart.
+//
+// The job must be idempotent for each planned time: see fencing.IdempotencyKey. A run that has succeeded is repeated too if
+// the cluster has no record of that. So a new job begins at once, with its last planned time in the past.
+func AtLeastOnce() Option { return func(c *config) { c.atLeastOnce = true } }
 
 var (
 	// ErrStop can be returned by the function passed to Run to stop campaigning. Run then gives up the leadership and

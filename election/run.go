@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
 )
 
@@ -53,6 +54,13 @@ func Run(ctx context.Context, node *quorumlock.Node, name string, lead func(ctx 
 		return errNil("fn") // this library's errors name every function argument "fn"
 	}
 	r := &runner{node: node, name: name, lead: lead, config: newConfig(opts)}
+	if r.atLeastOnce {
+		return &quorumlock.InvalidError{What: "option", Value: "AtLeastOnce", Rule: "is for Cron: use Retry with Run"}
+	}
+	if err := check.Name(name); err != nil { // it becomes the label of a metric
+		return errors.Join(err, ctx.Err())
+	}
+	defer impl(node).ElectionStats().Retain(name)()
 	r.backoff = backoff.Exponential{Min: minBackoff, Max: r.maxBackoff}
 	log := logqueue.New(r.log)
 	r.log = log.With("election", name)
@@ -153,7 +161,24 @@ func (r *runner) runTerm(ctx context.Context, t *Term) (action, error) {
 		return r.nextAction(ctx, t, nil) // the term ended just as the lock was granted
 	}
 	r.log.Info("term began", "token", t.Token())
-	return r.nextAction(ctx, t, r.lead(t.ctx, t))
+	defer r.markLeading(t)()
+	next, err := r.nextAction(ctx, t, r.lead(t.ctx, t))
+	if next == actionBackOff || next == actionRetry || errors.Is(t.Err(), ErrUnhealthy) {
+		r.updateStats(func(s *quorumlock.ElectionStats) { s.Failures++ })
+	}
+	return next, err
+}
+
+// markLeading sets ElectionStats.Leading until the term ends or unmark is called.
+func (r *runner) markLeading(t *Term) (unmark func()) {
+	r.updateStats(func(s *quorumlock.ElectionStats) { s.Leading = true })
+	unmark = sync.OnceFunc(func() { r.updateStats(func(s *quorumlock.ElectionStats) { s.Leading = false }) })
+	context.AfterFunc(t.ctx, unmark)
+	return unmark
+}
+
+func (r *runner) updateStats(update func(*quorumlock.ElectionStats)) {
+	impl(r.node).ElectionStats().Update(r.name, update)
 }
 
 // nextAction decides what Run does after the lead function has returned err.
@@ -245,7 +270,7 @@ func (r *runner) waitBackoff(ctx context.Context, next action, elapsed time.Dura
 // warn adds a warning to the node's Status until remove is called. An election that all candidates have left has no lock, so
 // the dashboard would not show it at all. The error stays in the log, since readers of the dashboard are not authenticated.
 func (r *runner) warn(cause string) (remove func()) {
-	return (*node.Node)(r.node).AddWarning(fmt.Sprintf("election %q: %s. The error goes to election.Logger", r.name, cause))
+	return impl(r.node).AddWarning(fmt.Sprintf("election %q: %s. The error goes to election.Logger", r.name, cause))
 }
 
 // checkHealth calls the health check once. A late result counts as a failure, even if it is nil.
@@ -307,6 +332,8 @@ func (r *runner) watchHealth(campaignCtx context.Context, cancel context.CancelC
 		<-stopped
 	}
 }
+
+func impl(n *quorumlock.Node) *node.Node { return (*node.Node)(n) }
 
 func sleep(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)

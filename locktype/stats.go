@@ -70,7 +70,7 @@ type JobStats struct {
 	// LastSuccess is when the last successful run ended, in any process. It is zero if none is known.
 	LastSuccess time.Time
 	// Due is the first planned time after the last successful run, so it stays in the past while the job is overdue. In the
-	// process that makes the first attempt, it is one planned time later. It is zero if no run is planned.
+	// process that makes the first attempt of that run, it is one planned time later. It is zero if no run is planned.
 	Due time.Time
 
 	LastDuration time.Duration // gauge: of the last attempt in this process, or 0

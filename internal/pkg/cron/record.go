@@ -1,10 +1,10 @@
 package cron
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
@@ -17,6 +17,9 @@ const (
 	SucceededMark = MarkPrefix + "succeeded" // the planned time of the last run that succeeded
 	FailedMark    = MarkPrefix + "failed"    // the planned time of the last run that failed
 )
+
+// LockSuffix turns a job's name into that of its lock, so that the job can lock its own name.
+const LockSuffix = "#singleton"
 
 // marks begins with the registration. Left over alone, it would make all runs since then look missed.
 var marks = [...]string{ScheduleMark, FailedMark, SucceededMark}
@@ -88,13 +91,14 @@ func RecordOf(job string, registers []locktype.JobInfo) (r Record) {
 	return r
 }
 
-// last returns the planned time of the last claimed run. The marks count too, since ForgetJob deletes them last.
-func (r *Record) last() int64 { return max(r.Claimed.Tick, r.Succeeded.Tick, r.Failed.Tick) }
+// Latest returns the register with the last claimed run. That is a mark if the claim was forgotten, or made in an earlier cluster.
+func (r *Record) Latest() locktype.JobInfo {
+	return slices.MaxFunc([]locktype.JobInfo{r.Claimed, r.Succeeded, r.Failed}, func(a, b locktype.JobInfo) int { return cmp.Compare(a.Tick, b.Tick) })
+}
+
+func (r *Record) last() int64 { return r.Latest().Tick }
 
 func (r *Record) isRegistered() bool { return r.Registration != Registration{} }
-
-// LastSuccess returns when the last successful run ended, or the zero time.
-func (r *Record) LastSuccess() time.Time { return r.Succeeded.ClaimedAt }
 
 // A Registration says that the runs of one schedule are expected after a time.
 type Registration struct {

@@ -16,7 +16,7 @@ var mayImport = map[string][]string{
 	// Small packages that several layers use.
 	"internal/pkg/...":       {},
 	"internal/pkg/check":     {"locktype", "internal/state/wire", "internal/pkg/limits", "internal/pkg/shard"},
-	"internal/pkg/cron":      {"locktype", "internal/state/wire", "internal/pkg/check"},
+	"internal/pkg/cron":      {"locktype", "internal/state/wire", "internal/pkg/check", "internal/pkg/limits"},
 	"internal/pkg/errs":      {"sessions", "internal/engine/raft"},
 	"internal/pkg/histogram": {"locktype"},
 	"internal/pkg/limits":    {"internal/state/wire"},
@@ -58,7 +58,7 @@ var mayImport = map[string][]string{
 
 	// Packages built on the public API.
 	"app":                    {".", "fencing", "internal/node", "internal/pkg/hostport", "internal/typed"},
-	"election":               {"internal/pkg/backoff", "internal/pkg/check", "internal/pkg/cron", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
+	"election":               {"internal/pkg/backoff", "internal/pkg/check", "internal/pkg/cron", "internal/pkg/proc", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
 	"dashboard":              {".", "dashboard/api", "sessions", "fencing", "internal/typed", "internal/node", "internal/protocol"},
 	"dashboard/...":          {}, // programs that read the JSON link no Raft
 	"cmd/...":                {"internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed"},

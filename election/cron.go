@@ -1,0 +1,88 @@
+package election
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/cron"
+	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
+)
+
+// A Schedule plans the runs of a job. Those that github.com/robfig/cron/v3 parses implement it.
+//
+// It must plan the same times in every process, in whole milliseconds. Cron replaces one that adds a fixed interval to t,
+// such as "@every 1h", by [Every]. It rejects any other that counts from t.
+type Schedule interface {
+	// Next returns the first planned time after t, or the zero time if there is none. It is also asked about the past and
+	// the future, so it must not keep state or read a clock. t is in the local time zone.
+	Next(t time.Time) time.Time
+}
+
+// Every returns the schedule of all multiples of interval since 1970, whenever the process starts. So 24 hours means
+// midnight in UTC. The interval must be a positive number of whole milliseconds.
+func Every(interval time.Duration) Schedule { return cron.Every(interval) }
+
+// Cron calls job at each planned time, in one of the processes that call Cron with this name.
+//
+// job gets the planned time in UTC, and the fencing token of the lock name+"#singleton", which keeps runs from overlapping.
+// Its context ends with that lock or with ctx. It must return nil only if its work is done. An error, a panic or the loss of
+// the lock fails the run, and does not end Cron. A run begins up to a second late, which spreads jobs over the processes.
+//
+// Each run happens at most once, unless [AtLeastOnce] is set. After an outage or a long run, the latest missed run is made up
+// if it is certain that nobody began it. Other missed runs are skipped. Failures and skips are logged, and counted in
+// quorumlock.Stats.Jobs. The log is that of the option [Logger], or else the node's, or else slog.Default. No other option applies.
+//
+// When ctx ends, Cron waits for job and returns an error that matches ctx's error. It returns nil after the schedule's last
+// run. It also returns the errors that a retry cannot fix, such as ErrInvalid, ErrDenied, ErrTooManyJobs and ErrClosed.
+func Cron(ctx context.Context, node *quorumlock.Node, name string, schedule Schedule,
+	job func(ctx context.Context, planned time.Time, token fencing.Token) error, opts ...Option) error {
+	switch {
+	case node == nil:
+		return errNil("node")
+	case schedule == nil:
+		return errNil("schedule")
+	case job == nil:
+		return errNil("fn")
+	}
+	var c config
+	c.apply(opts)
+	if err := cmp.Or(check.Context(ctx), checkJobName(name), c.checkForCron()); err != nil {
+		return err
+	}
+	m := impl(node).SessionManager()
+	checked, err := cron.NewSchedule(schedule, m.Clock.Now().UnixMilli())
+	if err != nil {
+		return fmt.Errorf("election: job %q: %w", name, err)
+	}
+	if c.log == nil && m.Log.Handler() == slog.DiscardHandler {
+		c.log = slog.Default() // the job's errors go nowhere else
+	}
+	log := logqueue.New(cmp.Or(c.log, m.Log)).With("job", name)
+	defer logqueue.Flush(log, logFlushTimeout)
+	defer impl(node).JobStats().Retain(name)()
+
+	r := &jobRunner{node: node, env: m.Env, name: name, job: job, log: log, planner: cron.Planner{Schedule: checked, AtLeastOnce: c.atLeastOnce}}
+	if err := r.loop(ctx); err != nil {
+		return fmt.Errorf("election: job %q: %w", name, cmp.Or(ctx.Err(), err))
+	}
+	return nil
+}
+
+func checkJobName(name string) error {
+	switch {
+	case len(name) > cron.MaxName:
+		return check.Invalid("name", check.Quote(name), fmt.Sprintf("must be at most %d bytes for a job", cron.MaxName))
+	case strings.Contains(name, cron.MarkPrefix):
+		return check.Invalid("name", check.Quote(name), fmt.Sprintf("must not contain %q", cron.MarkPrefix))
+	case strings.HasPrefix(name, quorumlock.FastPrefix):
+		return check.Invalid("name", check.Quote(name), fmt.Sprintf("must not begin with %q: a job is replicated", quorumlock.FastPrefix))
+	}
+	return check.Lockable(name)
+}

@@ -1,0 +1,293 @@
+package election
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"runtime/debug"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
+	"github.com/quorumlock/quorumlock/internal/pkg/cron"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+)
+
+// clockCheckInterval bounds how late a run is after the wall clock was set or the machine suspended, which timers ignore.
+const clockCheckInterval = time.Minute
+
+var errAbandoned = errors.New("it was claimed, and its process died or lost the lock before it recorded an outcome")
+
+// A jobRunner holds the state of one call of Cron.
+type jobRunner struct {
+	node    *quorumlock.Node
+	env     *proc.Env
+	name    string
+	job     func(context.Context, time.Time, fencing.Token) error
+	log     *slog.Logger
+	planner cron.Planner
+
+	lastFailure int64 // the last run that this process has reported as failed
+}
+
+// loop takes the job's lock whenever something is to do. So it also queues behind another process's run, and learns of its end.
+func (r *jobRunner) loop(ctx context.Context) error {
+	schedule, began := r.planner.Schedule, r.env.Uptime()
+	due := cron.Time(schedule.Next(r.now()))
+	r.updateStats(func(s *quorumlock.JobStats) { s.Due = due })
+	if err := impl(r.node).AwaitClockLead(ctx); err != nil {
+		return err
+	}
+	r.planner.Start = r.now() - (r.env.Uptime() - began).Milliseconds()
+	for {
+		var next int64
+		err := r.retry(ctx, func() error {
+			for {
+				next = schedule.Next(r.now()) // before the plan, so that no run falls between the two
+				if plan, err := r.plan(ctx); err != nil || plan == (cron.Plan{}) {
+					return err
+				}
+				if err := r.withLock(ctx); err != nil {
+					return err
+				}
+			}
+		})
+		if err != nil || next == 0 {
+			return err
+		}
+		if err := r.sleepUntil(ctx, next); err != nil {
+			return err
+		}
+	}
+}
+
+// now returns the wall clock time, unless most other clocks are known to be behind it.
+func (r *jobRunner) now() int64 {
+	return r.env.Clock.Now().Add(-max(impl(r.node).ClockLead(), 0)).UnixMilli()
+}
+
+// plan reads the job's record, which writes no log entry.
+func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
+	n := impl(r.node)
+	registers, err := n.Reader().Jobs(ctx, r.name)
+	if err != nil {
+		return cron.Plan{}, err
+	}
+	record, now := cron.RecordOf(r.name, registers), r.now()
+	if missed, isBlocked := r.planner.Blocked(&record, now, now-min(n.ClockLead(), 0).Milliseconds()); isBlocked {
+		r.reportMissed(missed, &quorumlock.TickError{Job: r.name, Planned: cron.Time(missed.Last), Now: cron.Time(now), Last: record.Latest()})
+		return cron.Plan{}, r.planner.Schedule.Err()
+	}
+	from, _ := n.ClaimsFrom()
+	plan, due := r.planner.Plan(&record, now, max(from.UnixMilli(), 0))
+	r.updateStats(func(s *quorumlock.JobStats) {
+		s.Due, s.LastSuccess = cron.Time(due), cmp.Or(record.Succeeded.ClaimedAt, s.LastSuccess)
+	})
+	return plan, r.planner.Schedule.Err()
+}
+
+// withLock makes at most one attempt, so that a retry goes to the next process in the queue.
+func (r *jobRunner) withLock(ctx context.Context) error {
+	hold, err := r.node.Acquire(ctx, r.name+cron.LockSuffix)
+	if err != nil {
+		return err
+	}
+	holdCtx, cancel := hold.Context(ctx)
+	defer cancel()
+	plan, err := r.prepare(holdCtx)
+	if err == nil && plan.Backoff > 0 { // under the lock, so that the others wait too
+		if err = r.sleep(holdCtx, plan.Backoff); err == nil {
+			plan, err = r.prepare(holdCtx)
+		}
+	}
+	var mark string // of the attempt's outcome
+	defer func() {
+		detached, stop := r.detach(ctx)
+		defer stop()
+		if mark != "" {
+			if err := r.raise(detached, mark, plan.Run); err != nil {
+				r.log.Warn("the outcome of a run was not recorded", "planned", cron.Time(plan.Run), "err", err)
+			}
+		}
+		_ = hold.Release(detached) // it continues in the background
+	}()
+	if err == nil {
+		var won bool
+		if won, err = r.claim(ctx, hold, &plan); won {
+			mark = r.attempt(holdCtx, hold, &plan)
+		}
+	}
+	if err != nil {
+		return cmp.Or(hold.Err(), err)
+	}
+	return nil
+}
+
+// prepare carries out a plan up to its backoff. Each report precedes the write that hides its cause from other processes.
+func (r *jobRunner) prepare(ctx context.Context) (cron.Plan, error) {
+	plan, err := r.plan(ctx)
+	if err != nil {
+		return plan, err
+	}
+	if plan.Abandoned != 0 && plan.Abandoned != r.lastFailure {
+		r.reportFailure(plan.Abandoned, errAbandoned)
+	}
+	r.reportMissed(plan.Missed, plan.Cause)
+	switch {
+	case plan.Adopted != 0:
+		err = r.raise(ctx, cron.SucceededMark, plan.Adopted)
+	case plan.Abandoned != 0:
+		err = r.raise(ctx, cron.FailedMark, plan.Abandoned)
+	}
+	if err != nil || plan.Registration == (cron.Registration{}) {
+		return plan, err
+	}
+	if plan.IsChanged {
+		r.log.Warn("the job's schedule has changed, or differs between processes: its earlier times are not made up")
+	}
+	if err := r.raise(ctx, cron.ScheduleMark, plan.Registration.Tick()); err != nil {
+		return plan, err
+	}
+	r.planner.Registered(plan.Registration)
+	return plan, nil
+}
+
+// claim reports whether to make the plan's attempt. A claim that was sent outlasts ctx, or a shutdown would lose its run.
+func (r *jobRunner) claim(ctx context.Context, hold *quorumlock.Hold, plan *cron.Plan) (won bool, err error) {
+	if err := ctx.Err(); err != nil || plan.Claim == 0 {
+		return err == nil && plan.Run != 0, err
+	}
+	detached, stop := r.detach(ctx)
+	defer stop()
+	detached, cancel := hold.Context(detached)
+	defer cancel()
+	if r.planner.AtLeastOnce {
+		return r.node.ClaimTick(detached, r.name, plan.Claim)
+	}
+	won, _, err = impl(r.node).ClaimRun(detached, r.name, cron.Time(plan.Claim))
+	if errors.Is(err, node.ErrSkipped) {
+		if plan.Run != 0 { // the cluster was replaced after the plan
+			r.reportMissed(cron.Runs{First: plan.Run, Last: plan.Run, Count: 1}, err)
+		}
+		return false, nil
+	}
+	return won, err
+}
+
+// attempt calls the job, and returns the mark of its outcome.
+func (r *jobRunner) attempt(ctx context.Context, hold *quorumlock.Hold, plan *cron.Plan) (mark string) {
+	planned, next := cron.Time(plan.Run), cron.Time(r.planner.Schedule.Next(plan.Run))
+	r.planner.Settle(plan.Run)
+	r.updateStats(func(s *quorumlock.JobStats) {
+		if plan.Claim != 0 && s.Due.Equal(planned) { // a long run is not overdue
+			s.Due = next
+		}
+	})
+	err := hold.Err()
+	if err == nil {
+		r.log.Debug("run began", "planned", planned, "token", hold.Token())
+		began := r.env.Uptime()
+		err = errors.Join(r.call(ctx, planned, hold.Token()), hold.Err())
+		r.updateStats(func(s *quorumlock.JobStats) { s.LastDuration = r.env.Uptime() - began })
+	}
+	if err != nil {
+		r.reportFailure(plan.Run, err)
+		return cron.FailedMark
+	}
+	return cron.SucceededMark
+}
+
+// call recovers from a panic, which would otherwise end one process after the other.
+func (r *jobRunner) call(ctx context.Context, planned time.Time, token fencing.Token) (err error) {
+	defer func() {
+		if v := recover(); v != nil {
+			err = fmt.Errorf("panic: %v\n%s", v, debug.Stack())
+		}
+	}()
+	return r.job(ctx, planned, token)
+}
+
+func (r *jobRunner) reportFailure(planned int64, err error) {
+	r.lastFailure = planned
+	r.log.Error("run failed", "planned", cron.Time(planned), "err", err)
+	r.updateStats(func(s *quorumlock.JobStats) { s.Failures++ })
+}
+
+func (r *jobRunner) reportMissed(runs cron.Runs, cause error) {
+	if runs.Count == 0 {
+		return
+	}
+	r.planner.Settle(runs.Last)
+	r.log.Warn("runs skipped", "runs", runs.Count, "first", cron.Time(runs.First), "last", cron.Time(runs.Last), "err", cause)
+	r.updateStats(func(s *quorumlock.JobStats) { s.Skips += runs.Count })
+}
+
+func (r *jobRunner) updateStats(update func(*quorumlock.JobStats)) {
+	impl(r.node).JobStats().Update(r.name, update)
+}
+
+// raise raises one of the job's marks to at least tick.
+func (r *jobRunner) raise(ctx context.Context, mark string, tick int64) error {
+	return r.retry(ctx, func() error {
+		_, err := r.node.ClaimTick(ctx, r.name+mark, tick)
+		return err
+	})
+}
+
+// retry calls f until it returns an error that is not retryable, or nil.
+func (r *jobRunner) retry(ctx context.Context, f func() error) error {
+	delays := backoff.Exponential{Min: minBackoff, Max: defaultMaxBackoff}
+	for logged := false; ; {
+		err := f()
+		if !quorumlock.Retryable(err) {
+			return err
+		}
+		d := delays.Next()
+		if d == delays.Max && !logged {
+			logged = true
+			r.log.Warn("the job waits for the cluster", "err", err)
+		}
+		if err := r.sleep(ctx, d/2+rand.N(d)); err != nil {
+			return err
+		}
+	}
+}
+
+// detach returns a context that outlasts ctx by releaseTimeout, or until the quorum is known to be lost.
+func (r *jobRunner) detach(ctx context.Context) (detached context.Context, stop func()) {
+	detached, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	unregister := context.AfterFunc(ctx, func() {
+		defer cancel()
+		withQuorum, stop := impl(r.node).WithQuorum(detached)
+		defer stop()
+		_ = sleep(withQuorum, releaseTimeout)
+	})
+	return detached, func() {
+		unregister()
+		cancel()
+	}
+}
+
+// sleepUntil waits for a planned time, and a jitter without which the process with the fastest clock would get all runs.
+func (r *jobRunner) sleepUntil(ctx context.Context, planned int64) error {
+	for now := r.now(); now < planned; now = r.now() {
+		planned = min(planned, r.planner.Schedule.Next(now)) // the clock may have been set back
+		if err := r.sleep(ctx, min(cron.Time(planned).Sub(cron.Time(now)), clockCheckInterval)); err != nil {
+			return err
+		}
+	}
+	return r.sleep(ctx, rand.N(r.planner.Schedule.Unit(planned)))
+}
+
+// sleep returns an error as soon as ctx ends or the node stops.
+func (r *jobRunner) sleep(ctx context.Context, d time.Duration) error {
+	if !r.env.Sleep(d, ctx.Done()) {
+		return impl(r.node).SessionManager().Err()
+	}
+	return ctx.Err()
+}

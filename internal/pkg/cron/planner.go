@@ -1,0 +1,196 @@
+package cron
+
+import (
+	"errors"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+)
+
+const (
+	// onTime is for how long after its planned time a run needs no record to prove that no earlier cluster has begun it. It is
+	// more than the jitter, and less than it takes to replace a cluster.
+	onTime = 2000
+	// maxBackoff is the longest delay of a retry, in units of Schedule.Unit.
+	maxBackoff = 64
+	maxAhead   = int64(limits.MaxTickAhead / time.Millisecond)
+)
+
+// A Plan is what the holder of a job's lock must do, in the order of the fields.
+type Plan struct {
+	Adopted      int64        // mark this run as succeeded: it was claimed before the job used election.Cron
+	Abandoned    int64        // report this run, and mark it as failed: it was claimed, and has no outcome
+	Missed       Runs         // report these, and call Planner.Settle
+	Registration Registration // store this, unless it is zero
+	Backoff      time.Duration
+	Claim        int64
+	Run          int64
+
+	Cause     error // of Missed
+	IsChanged bool  // Registration replaces that of another schedule
+}
+
+// The causes of missed runs.
+var (
+	errReplaced  = errors.New("a later run is due, after an outage or a long run")
+	errUncertain = errors.New("this cluster cannot know whether an earlier one ran them, which is also so in a first deployment")
+)
+
+// A Planner is one process's knowledge of a job. It outlasts a cluster that loses its record.
+type Planner struct {
+	Schedule    *Schedule
+	AtLeastOnce bool
+	Start       int64 // this process answers for the runs after this time
+
+	settled   int64        // the runs up to this one are claimed or reported
+	succeeded int64        // the last run that is known to have succeeded
+	matching  Registration // the last one that was seen to be of this schedule
+}
+
+// Settle records that the runs up to planned have been reported.
+func (p *Planner) Settle(planned int64) { p.settled = max(p.settled, planned) }
+
+// Blocked reports whether a claim far in the future blocks the job, and which runs this process has missed because of it.
+// agreed is the time on which most clocks agree.
+func (p *Planner) Blocked(r *Record, now, agreed int64) (missed Runs, isBlocked bool) {
+	// This process's own clock may have been ahead.
+	if p.Start = min(p.Start, now); p.settled > agreed+maxAhead {
+		p.settled, p.succeeded = now, min(p.succeeded, now)
+	}
+	if r.last() <= agreed+maxAhead {
+		return Runs{}, false
+	}
+	return p.Schedule.between(max(p.Start, p.settled), now), true
+}
+
+// Plan returns what is to do for a job that is not blocked, and JobStats.Due. Unless r was read under the job's lock, it only
+// shows whether the lock is needed. claimsFrom is the start of a cluster of instances, and 0 in any other.
+func (p *Planner) Plan(r *Record, now, claimsFrom int64) (plan Plan, due int64) {
+	p.Settle(r.last())
+	p.succeeded = max(p.succeeded, r.Succeeded.Tick)
+	plan.Adopted, plan.Abandoned = p.unfinished(r)
+	succeeded := max(p.succeeded, plan.Adopted)
+
+	matches := p.matches(r.Registration)
+	since, isComplete := p.expectedSince(r, matches, now)
+	after := max(r.last(), min(since, p.Start))
+	if p.AtLeastOnce {
+		p.planAtLeastOnce(&plan, r, max(after, succeeded), succeeded, now)
+	} else {
+		if !r.isRegistered() && p.settled == 0 { // all instances may have been down at the last planned time
+			if previous := p.Schedule.latest(after-lookback, after); previous != 0 && previous < claimsFrom {
+				after = previous - 1
+			}
+		}
+		p.planAtMostOnce(&plan, max(after, p.settled), now, claimsFrom, func(t int64) bool { return isComplete && t > since })
+	}
+
+	// While two schedules are deployed, each registers only at its start and with a run, or they would never rest.
+	mustRegister := !r.isRegistered() || !matches && (p.matching == Registration{} || plan.Claim != 0)
+	if !isComplete && claimsFrom == 0 && !p.AtLeastOnce {
+		since, mustRegister = now, true
+	}
+	if mustRegister {
+		since = max(since, r.Registration.Since+1)
+		plan.Registration, plan.IsChanged = Registration{since, p.Schedule.fingerprint(since)}, r.isRegistered() && !matches
+	}
+
+	due = p.Schedule.Next(max(succeeded, since))
+	if failed := r.Failed.Tick; failed > succeeded && (due == 0 || failed < due) {
+		due = failed
+	}
+	return plan, due
+}
+
+// Registered records that the cluster has stored a plan's Registration.
+func (p *Planner) Registered(r Registration) { p.matching = r }
+
+func (p *Planner) matches(r Registration) bool {
+	if r == (Registration{}) || r != p.matching && r.Fingerprint != p.Schedule.fingerprint(r.Since) {
+		return false
+	}
+	p.matching = r
+	return true
+}
+
+// unfinished classifies a claimed run that has no outcome.
+func (p *Planner) unfinished(r *Record) (adopted, abandoned int64) {
+	switch c := r.Claimed; {
+	case c.Tick <= max(p.succeeded, r.Failed.Tick), c.Skipped:
+	case !r.isRegistered():
+		if !c.Restored || !p.AtLeastOnce { // otherwise the marks may have been lost
+			return c.Tick, 0
+		}
+	case !c.Restored || c.Tick > r.Registration.Since: // otherwise the earlier cluster may have skipped it
+		return 0, c.Tick
+	}
+	return 0, 0
+}
+
+// expectedSince returns the time after which this schedule's runs are expected, and whether r has all claims since then.
+func (p *Planner) expectedSince(r *Record, matches bool, now int64) (since int64, isComplete bool) {
+	since = max(p.Start, p.settled)
+	switch last := r.last(); {
+	case matches:
+		return r.Registration.Since, !r.IsRestored
+	case r.isRegistered():
+		return max(since, r.Registration.Since), !r.IsRestored
+	case p.Schedule.plans(last):
+		return last, last == r.Claimed.Tick && !r.Claimed.Restored
+	case last == 0 && p.AtLeastOnce: // a new job looks like one whose record was lost
+		if latest := p.Schedule.latest(now-lookback, now); latest > p.succeeded {
+			since = min(since, latest-1)
+		}
+	}
+	return since, false
+}
+
+// planAtMostOnce plans the latest run in (after, now], if it is certain that nobody has begun it.
+func (p *Planner) planAtMostOnce(plan *Plan, after, now, claimsFrom int64, isRecorded func(int64) bool) {
+	switch latest := p.Schedule.latest(after, now); {
+	case latest == 0:
+	case latest < claimsFrom:
+		plan.miss(p.Schedule.between(after, latest), errUncertain)
+		plan.Claim = latest // so that Jobs shows it as skipped
+	case claimsFrom != 0, isRecorded(latest), latest > p.Start && now-latest <= onTime:
+		plan.miss(p.Schedule.between(after, latest-1), errReplaced)
+		plan.Claim, plan.Run = latest, latest
+	default:
+		plan.miss(p.Schedule.between(after, latest), errUncertain)
+	}
+}
+
+// planAtLeastOnce plans the latest run in (after, now], or else the retry of the last one.
+func (p *Planner) planAtLeastOnce(plan *Plan, r *Record, after, succeeded, now int64) {
+	if latest := p.Schedule.latest(after, now); latest != 0 {
+		plan.miss(p.Schedule.between(max(after, p.settled), latest-1), errReplaced)
+		plan.Claim, plan.Run = latest, latest
+	} else if r.last() > succeeded {
+		plan.Run, plan.Backoff = r.last(), p.backoff(r, now)
+	}
+}
+
+// backoff returns the time until the next retry. Retries count from the first failure, so that more processes do not make
+// them more frequent, and restarts do not postpone them.
+func (p *Planner) backoff(r *Record, now int64) time.Duration {
+	var elapsed time.Duration
+	if r.Failed.Tick == r.last() {
+		elapsed = max(Time(now).Sub(r.Failed.ClaimedAt), 0)
+	}
+	unit := max(p.Schedule.Unit(r.last()), time.Millisecond)
+	step := unit
+	for 2*step <= elapsed && step < maxBackoff*unit {
+		step *= 2
+	}
+	delay := step - elapsed%step
+	if next := p.Schedule.Next(now); next != 0 {
+		delay = min(delay, Time(next).Sub(Time(now)))
+	}
+	return delay
+}
+
+func (plan *Plan) miss(runs Runs, cause error) {
+	if runs.Count > 0 {
+		plan.Missed, plan.Cause = runs, cause
+	}
+}
