@@ -1,7 +1,11 @@
 package dashboard
 
 import (
+	"bytes"
+	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -9,8 +13,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -41,5 +48,117 @@ func TestStuckJobs(t *testing.T) {
 		w = ask(h, http.MethodPost, "/forget-job", `{"name":"stuck/<b>","by":"ann","reason":"clock"}`, "Content-Type", asJSON)
 		require.Equal(t, 409, w.Code, w.Body)
 		require.Len(t, decoded[api.Jobs](t, get(h, "/jobs.json?prefix=stuck/")).Jobs, 1)
+	})
+}
+
+func TestTicksThatLookLikeTimes(t *testing.T) {
+	at := time.Date(2026, 3, 1, 2, 0, 0, 0, time.UTC)
+	for tick, want := range map[int64]time.Time{
+		at.Unix(): at, at.UnixMilli(): at, at.UnixMicro(): at, at.UnixNano(): at,
+		1e9: time.Unix(1e9, 0), 1e10 - 1: time.Unix(1e10-1, 0),
+		-1: {}, 0: {}, 20260301: {}, 1e10: {},
+	} {
+		require.Equal(t, want.UTC(), toAPIJob(quorumlock.JobInfo{Tick: tick}, at).Planned, tick)
+	}
+}
+
+func claim(t *testing.T, n *quorumlock.Node, job string, tick int64) {
+	t.Helper()
+	won, err := n.ClaimTick(ctxOf(t), job, tick)
+	require.NoError(t, err)
+	require.True(t, won)
+}
+
+// shownJob returns a job as JSON and as HTML.
+func shownJob(t *testing.T, h http.Handler, name string) (api.Job, string) {
+	t.Helper()
+	jobs := decoded[api.Jobs](t, get(h, "/jobs.json?prefix="+name)).Jobs
+	require.Len(t, jobs, 1)
+	return jobs[0], get(h, "/jobs?prefix="+name).Body.String()
+}
+
+func TestJobsOfInstances(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		before := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+		time.Sleep(time.Until(before.Add(time.Hour)))
+		c := locktest.New(t, locktest.Config{Instances: 3, Seed: testenv.Seed(t)})
+		h := New(c.Node(1), Options{})
+		_, err := c.Node(2).ClaimTime(ctxOf(t), "early", before)
+		require.NoError(t, err)
+		testenv.Eventually(t, "the claimant has a session", func() bool {
+			j, _ := shownJob(t, h, "early")
+			return j.Owner != ""
+		})
+		j, page := shownJob(t, h, "early")
+		require.Equal(t, take(t, c.Node(2), "any").Session().Owner(), j.Owner)
+		require.Contains(t, page, ">2026-01-01 00:00:00 UTC<")
+		require.Contains(t, page, ">skipped<")
+
+		require.NoError(t, c.Crash(2))
+		require.NoError(t, c.Restart(2))
+		take(t, c.Node(2), "another")
+		testenv.Eventually(t, "the claimant has departed", func() bool {
+			j, page = shownJob(t, h, "early")
+			return j.Departed
+		})
+		require.Empty(t, j.Owner)
+		require.Contains(t, page, "left or restarted")
+	})
+}
+
+func TestJobsShowNoWrongHost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := bubbleCluster(t)
+		h := New(c.Node(1), Options{})
+		client, err := c.Client(ctxOf(t), quorumlock.Options{Owner: "<web>/7"})
+		require.NoError(t, err)
+		claim(t, client.Node, "before-session", 1)
+		_, page := shownJob(t, h, "before-session")
+		require.Contains(t, page, "host unknown")
+		take(t, client.Node, "any")
+		claim(t, client.Node, "named", 1)
+		claim(t, client.Node, "named"+cron.FailedMark, 1)
+		time.Sleep(2 * sessionOpenDelay)
+		for name, n := range map[string]*quorumlock.Node{"ambiguous": client.Node, "replica": c.Node(2)} {
+			_, err = n.OpenSession(ctxOf(t), quorumlock.RemoteClient(), quorumlock.Owner("laptop"))
+			require.NoError(t, err)
+			claim(t, n, name, 1)
+		}
+		address := c.Node(1).Status().Voters[2]
+		check := func() {
+			t.Helper()
+			for name, want := range map[string]string{"named": ">&lt;web&gt;/7<", "ambiguous": "host unknown", "replica": fmt.Sprintf(">%s</bdi>", address)} {
+				_, page := shownJob(t, h, name)
+				require.Contains(t, page, want)
+				require.NotContains(t, page, "laptop")
+				require.Equal(t, name == "named", strings.Contains(page, ">failed<"), name)
+			}
+		}
+		check()
+		c.Isolate(1)
+		awaitHealth(t, c.Node(1), quorumlock.HealthNoMajority)
+		check()
+	})
+}
+
+func TestJobOfARemovedReplica(t *testing.T) {
+	withReplicas(t, 1, func(t *testing.T, nodes []*quorumlock.Node) {
+		jobs := []api.Job{{Replica: 2}}
+		(&handler{node: nodes[0]}).describeReplicaClaimants(ctxOf(t), jobs)
+		require.Equal(t, api.Job{Replica: 2, Departed: true}, jobs[0])
+	})
+}
+
+func TestRestoredJobHasNoHost(t *testing.T) {
+	withReplicas(t, 1, func(t *testing.T, nodes []*quorumlock.Node) {
+		claim(t, nodes[0], "nightly", 1)
+		var backup bytes.Buffer
+		require.NoError(t, nodes[0].Admin().Backup(ctxOf(t), &backup))
+		path := filepath.Join(t.TempDir(), "backup")
+		require.NoError(t, os.WriteFile(path, backup.Bytes(), 0o600))
+		restored := testcluster.New(t, testcluster.Members(1), func(o *quorumlock.Options) { o.Restore = path }).Up()
+		j, page := shownJob(t, New(restored.Nodes[0].Node, Options{}), "nightly")
+		require.Empty(t, j.Address)
+		require.Contains(t, page, "an earlier cluster")
 	})
 }

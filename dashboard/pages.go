@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
@@ -390,40 +389,6 @@ func (h *handler) loadSession(ctx context.Context, r *http.Request) (any, error)
 		slices.SortFunc(locks, func(a, b api.Lock) int { return cmp.Compare(a.Name, b.Name) })
 	}
 	return v, err
-}
-
-// loadJobs lists the scheduled jobs, each with its last claimed tick: the number, usually a timestamp, of the latest
-// run that a process has reserved.
-func (h *handler) loadJobs(ctx context.Context, r *http.Request) (any, error) {
-	prefix, after, limit, err := parsePaging(r, "prefix")
-	if err != nil {
-		return nil, err
-	}
-	infos, err := h.node.Jobs(ctx, prefix)
-	if err != nil {
-		return nil, err
-	}
-	v := jobsPage{Jobs: api.Jobs{Stale: usesStaleReads(ctx), Prefix: prefix, Limit: limit, After: after, Jobs: []api.Job{}}, SuccessMessage: successMessages[r.URL.Query().Get("done")]}
-	now := time.Now()
-	var preceding []string
-	for _, i := range infos {
-		switch {
-		case i.Name <= after:
-			preceding = append(preceding, i.Name)
-		case len(v.Jobs.Jobs) < limit:
-			processID := i.Replica // of a replica or a client
-			job := api.Job{Name: i.Name, Tick: strconv.FormatInt(i.Tick, 10), Replica: processID, Client: sessions.IsClient(processID), ClaimedAt: i.ClaimedAt}
-			// A tick that is a timestamp far in the future comes from a wrong clock, and blocks the job until then.
-			if ahead := i.Ahead(now); ahead > quorumlock.MaxTickAhead {
-				job.Ahead = ahead
-			}
-			v.Jobs.Jobs = append(v.Jobs.Jobs, job)
-		case v.Next == "":
-			v.Next = v.Jobs.Jobs[limit-1].Name
-		}
-	}
-	v.Previous = previousCursor(preceding, limit)
-	return v, nil
 }
 
 // loadLiveEventsPage returns only the filter of the page that streams lock events. The browser fetches the events from

@@ -58,6 +58,7 @@ var templateFuncs = template.FuncMap{
 	"until":       func(t time.Time) string { return formatDuration(time.Until(t)) },
 	"displayName": displayName,
 	"rfc3339":     func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
+	"dateTime":    func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05.999999999 UTC") },
 	"timeOfDay":   func(t time.Time) string { return t.UTC().Format(time.TimeOnly) },
 	"digits":      digitGroups,
 	"duration":    formatDuration,

@@ -12,7 +12,7 @@ import (
 // reserve that run, and the cluster records the last claimed tick of each job.
 func (t *tool) jobs() func(context.Context, []string) error {
 	runAction := t.addAdminFlags()
-	show := listCommand(t, "jobs.json" /* URL path */, "prefix" /* query parameter */, "NAME\tLAST TICK\tCLAIMED BY\tAGE\tSTUCK FOR",
+	show := listCommand(t, "jobs.json" /* URL path */, "prefix" /* query parameter */, "NAME\tLAST TICK\tCLAIMED BY\tAGE\tSTUCK FOR\tNOTE",
 		func(p api.Jobs) ([]api.Job, string) { return p.Jobs, p.Next },
 		func(j api.Job) string {
 			timeUntilUnblocked := "" // the column STUCK FOR: how much longer the job will stay blocked
@@ -20,7 +20,7 @@ func (t *tool) jobs() func(context.Context, []string) error {
 			if j.Ahead > 0 {
 				timeUntilUnblocked = j.Ahead.Round(time.Second).String()
 			}
-			return formatCells(shellQuote(j.Name), j.Tick, processName(j.Replica, j.Client), formatAge(j.ClaimedAt), timeUntilUnblocked)
+			return formatCells(shellQuote(j.Name), formatTick(j), formatClaimant(j), formatAge(j.ClaimedAt), timeUntilUnblocked, jobNote(j))
 		})
 	return func(ctx context.Context, args []string) error {
 		if len(args) > 0 && args[0] == forgetJobAction.name {
@@ -28,4 +28,36 @@ func (t *tool) jobs() func(context.Context, []string) error {
 		}
 		return show(ctx, args)
 	}
+}
+
+func formatTick(j api.Job) string {
+	if j.Planned.IsZero() {
+		return j.Tick
+	}
+	return j.Planned.UTC().Format(time.RFC3339Nano)
+}
+
+// formatClaimant uses two words, like processName, for scripts that split a row at spaces.
+func formatClaimant(j api.Job) string {
+	switch {
+	case j.Restored:
+		return "earlier cluster"
+	case j.Departed:
+		return "departed process"
+	case j.Owner != "":
+		return "client " + j.Owner
+	case j.Address != "":
+		return "replica " + j.Address
+	}
+	return processName(j.Replica, j.Client)
+}
+
+func jobNote(j api.Job) string {
+	switch {
+	case j.Failed: // a skipped run may have been made up, and then have failed
+		return "failed"
+	case j.Skipped:
+		return "skipped"
+	}
+	return ""
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 	"time"
 
@@ -25,7 +26,7 @@ func TestAStuckJobIsForgotten(t *testing.T) {
 		}
 		code, out, errs := tried(t, "jobs", "-url", s.URL)
 		require.Zero(t, code, errs)
-		require.Regexp(t, `NAME +LAST TICK +CLAIMED BY +AGE +STUCK FOR\nnightly +\d{13} +replica 1 +\d+s +(999h59m|1000h0m)\d+s\nweekly +\d{13} +replica 1 +\d+s +-\n`, out)
+		require.Regexp(t, `NAME +LAST TICK +CLAIMED BY +AGE +STUCK FOR +NOTE\nnightly +2026-02-11T16:\S+Z +replica \S+:\d+ +\d+s +(999h59m|1000h0m)\d+s +-\nweekly +2026-01-01T00:\S+Z +replica \S+:\d+ +\d+s +- +-\n`, out)
 		awaitOutput(t, `warning: replica 1: job "nightly"`, "status", "-url", s.URL)
 		code, out, errs = tried(t, "jobs", "forget", "-url", s.URL, "-by", "anna", "-reason", "clock", "nightly")
 		require.Zero(t, code, errs)
@@ -44,4 +45,20 @@ func TestAStuckJobIsForgotten(t *testing.T) {
 		code, _, errs = tried(t, "jobs", "forget", "-url", s.URL)
 		require.Equal(t, exitUsage, code, errs)
 	})
+}
+
+func TestJobsShowTimeHostAndNote(t *testing.T) {
+	t.Parallel()
+	for want, j := range map[string]api.Job{
+		"7 client 4294967297 unknown - -":                  {}, // as from an older server
+		"2026-12-31T00:02:00.5Z client web/17 unknown - -": {Planned: time.UnixMilli(1798675320500), Owner: "web/17"},
+		"7 departed process unknown - skipped":             {Departed: true, Skipped: true},
+		"7 earlier cluster unknown - failed":               {Restored: true, Failed: true},
+	} {
+		j.Name, j.Tick, j.Replica, j.Client = "nightly", "7", 4294967297, true
+		code, out, errs := tried(t, "jobs", "-url", serveJSON(t, map[string]any{"jobs.json": api.Jobs{Jobs: []api.Job{j}}}))
+		require.Zero(t, code, errs)
+		_, row, _ := strings.Cut(out, "nightly")
+		require.Equal(t, strings.Fields(want), strings.Fields(row))
+	}
 }

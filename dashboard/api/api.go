@@ -305,6 +305,16 @@ type Job struct {
 	Client    bool          `json:"client,omitempty"`           // whether the process is a client, without a replica
 	ClaimedAt time.Time     `json:"claimedAt"`                  // by that process's clock
 	Ahead     time.Duration `json:"aheadNanoseconds,omitempty"` // if the tick is a timestamp in the future, the time until then; the job cannot run meanwhile
+
+	Planned time.Time `json:"planned,omitzero"`  // the tick as a time, if it looks like one
+	Skipped bool      `json:"skipped,omitempty"` // nobody got the run, because it was planned before this cluster began
+	Failed  bool      `json:"failed,omitempty"`  // the run, which is one of election.Cron, has failed or lost its process
+
+	// At most one of these is set.
+	Owner    string `json:"owner,omitempty"`    // of the claiming client's sessions, by default "host/pid"; absent if it had none, or they differ
+	Address  string `json:"address,omitempty"`  // of the claiming replica
+	Departed bool   `json:"departed,omitempty"` // the process has left the cluster, or has come back under another number
+	Restored bool   `json:"restored,omitempty"` // the tick is from a backup or an earlier cluster, and "replica" has only restored it
 }
 
 // A Change is an event in the "events" stream, or in the history that a replica records.
