@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -22,7 +23,7 @@ import (
 // This file contains the code of docs/FENCING.md. internal/testing/guidetest compares the two, and TestRecipes runs it.
 
 func createFence(ctx context.Context, db *sql.DB) (*sqlfence.Fence, error) {
-	fence, err := sqlfence.New(sqlfence.PostgreSQL)
+	fence, err := sqlfence.New(sqlfence.PostgreSQL, sqlfence.IdleTimeout(10*time.Second))
 	if err != nil {
 		return nil, err
 	}
@@ -32,18 +33,13 @@ func createFence(ctx context.Context, db *sql.DB) (*sqlfence.Fence, error) {
 func pay(ctx context.Context, node *quorumlock.Node, db *sql.DB, fence *sqlfence.Fence, invoice string) error {
 	name := "invoice/" + invoice
 	return node.Do(ctx, name, func(ctx context.Context, token fencing.Token) error {
-		tx, err := db.BeginTx(ctx, nil)
-		if err != nil {
+		return fence.Transact(ctx, db, nil, func(tx *sql.Tx) error {
+			if err := fence.Admit(ctx, tx, name, token); err != nil {
+				return err // matches fencing.ErrStale if a newer holder was admitted
+			}
+			_, err := tx.ExecContext(ctx, "INSERT INTO payments (invoice) VALUES ($1) ON CONFLICT DO NOTHING", invoice)
 			return err
-		}
-		defer tx.Rollback()
-		if err := fence.Admit(ctx, tx, name, token); err != nil {
-			return err // matches fencing.ErrStale if a newer holder was admitted
-		}
-		if _, err := tx.ExecContext(ctx, "INSERT INTO payments (invoice) VALUES ($1) ON CONFLICT DO NOTHING", invoice); err != nil {
-			return err
-		}
-		return tx.Commit()
+		})
 	})
 }
 

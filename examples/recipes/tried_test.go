@@ -136,7 +136,7 @@ func tryPgx(ctx context.Context, t *testing.T, c *locktest.Cluster) {
 	_, err = db.ExecContext(ctx, "CREATE TABLE payments (id BIGINT PRIMARY KEY, amount BIGINT)")
 	require.NoError(t, err)
 	defer db.ExecContext(context.WithoutCancel(ctx), "DROP TABLE payments, recipes_fencing")
-	fence, err := sqlfence.New(sqlfence.PostgreSQL, sqlfence.Table("recipes_fencing"))
+	fence, err := sqlfence.New(sqlfence.PostgreSQL, sqlfence.Table("recipes_fencing"), sqlfence.IdleTimeout(10*time.Second))
 	require.NoError(t, err)
 	require.NoError(t, fence.CreateTable(ctx, db))
 	rows := [][]any{{1, 100}, {2, 200}}

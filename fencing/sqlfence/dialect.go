@@ -44,6 +44,8 @@ type statements struct {
 	lockRows      string // MySQL: creates or locks a resource's token row and counter row, without changing existing ones
 	readRows      string // MySQL: reads those rows from the transaction's snapshot
 	setCounter    string // MySQL: updates the counter row
+	setTimeouts   string // PostgreSQL with IdleTimeout: lowers the timeouts for the transaction
+	timedUpsert   string // PostgreSQL with IdleTimeout: the upsert, which fails after a long wait
 }
 
 // Resource names are stored as bytes in every dialect. Depending on its collation, a text column ignores case or

@@ -68,6 +68,18 @@
 // To avoid deadlocks, transactions that admit tokens for several resources must all use the same order, such as sorted
 // by name. Only the database's timeout and ctx bound the wait. An open transaction makes the next holder wait.
 //
+// # A holder that dies in a transaction
+//
+// A dead machine does not close its connections, so its transaction can keep the row locked for hours. Give every
+// writer the option [IdleTimeout]. In MySQL and MariaDB, also run the transaction with [Fence.Transact]. A live holder
+// that exceeds the timeout gets the driver's error from its next statement or from Commit, and may retry while it holds
+// the lock.
+//
+// With the option, Admit retries after a long wait, so that a dead holder's waiting transactions do not each hold the
+// row for a whole timeout. In MySQL and MariaDB, innodb_lock_wait_timeout limits all attempts together. Other lock and
+// statement timeouts apply to each attempt. In PostgreSQL each Admit is a subtransaction, and more than 64 in one
+// transaction can slow the server.
+//
 // # After any error from Admit, roll back
 //
 // In some databases tx remains usable after a rejection. Do not write with it: that is the stale write that this

@@ -3,6 +3,7 @@ package sqlfence_test
 import (
 	"context"
 	"database/sql"
+	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/fencing/sqlfence"
@@ -11,7 +12,7 @@ import (
 // Check and write in one transaction. The same with a real driver, run and its
 // output checked, is the example of tests/dbtest.
 func ExampleFence_Admit() {
-	fence, err := sqlfence.New(sqlfence.PostgreSQL) // once, beside sql.Open
+	fence, err := sqlfence.New(sqlfence.PostgreSQL, sqlfence.IdleTimeout(10*time.Second)) // once, beside sql.Open
 	if err != nil {
 		panic(err)
 	}

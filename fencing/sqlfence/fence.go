@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"regexp"
+	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
 )
@@ -20,9 +21,10 @@ const DefaultTable = "quorumlock_fencing"
 // Fence checks fencing tokens against one table of a database, which stores the highest admitted token of each
 // resource. It holds no connection, and is safe for concurrent use.
 type Fence struct {
-	dialect Dialect
-	table   string
-	sql     statements
+	dialect     Dialect
+	table       string
+	sql         statements
+	idleTimeout *time.Duration // nil without the option
 }
 
 // Option changes a default of [New].
@@ -36,8 +38,7 @@ func Table(name string) Option {
 	return func(f *Fence) { f.table = name }
 }
 
-// New returns a Fence, or an error if the dialect is unknown or the table name is not an identifier. It does not access
-// a database.
+// New returns a Fence, or an error if the dialect is unknown or an option is invalid. It does not access a database.
 func New(dialect Dialect, opts ...Option) (*Fence, error) {
 	f := &Fence{dialect: dialect, table: DefaultTable}
 	for _, opt := range opts {
@@ -54,6 +55,9 @@ func New(dialect Dialect, opts ...Option) (*Fence, error) {
 		return nil, fmt.Errorf("sqlfence: table name %q is not an identifier", f.table)
 	}
 	f.sql = dialect.statements(f.table)
+	if err := f.applyIdleTimeout(); err != nil {
+		return nil, err
+	}
 	return f, nil
 }
 
@@ -99,6 +103,7 @@ func (f *Fence) CreateTable(ctx context.Context, db *sql.DB) error {
 //     not see the writes of a transaction that was admitted before it;
 //   - fencing.ErrToken for the zero token and for one above MaxToken, and
 //     fencing.ErrResource for a bad name, without touching the database;
+//   - one that names Transact, in MySQL and MariaDB with IdleTimeout, when tx does not come from it;
 //   - the driver's own error, wrapped, when the token could not be checked. If the table is missing, the message says
 //     so: see CreateTable. If ctx ended, the error depends on the driver, and the connection is usually lost.
 //
@@ -124,8 +129,11 @@ func (f *Fence) admit(ctx context.Context, tx *sql.Tx, resource string, t fencin
 		return fmt.Errorf("%w: %d does not fit the SQL column, whose maximum is %d", fencing.ErrToken, t, MaxToken)
 	}
 	admit := f.admitByConditionalUpsert
-	if f.dialect == MySQL {
+	switch {
+	case f.dialect == MySQL:
 		admit = mysqlAdmit
+	case f.dialect == PostgreSQL && f.idleTimeout != nil:
+		admit = f.admitPostgreSQLWithTimeout
 	}
 	err := admit(ctx, tx, resource, t)
 	switch {
@@ -152,6 +160,10 @@ func (f *Fence) admitByConditionalUpsert(ctx context.Context, tx *sql.Tx, resour
 	if affected > 0 {
 		return nil
 	}
+	return f.staleError(ctx, tx, resource, t)
+}
+
+func (f *Fence) staleError(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
 	// The token is stale even if the admitted token cannot be read.
 	admitted, err := f.readToken(ctx, tx, resource)
 	if err != nil {

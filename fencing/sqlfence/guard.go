@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
 
 	"github.com/quorumlock/quorumlock/fencing"
 )
@@ -29,18 +28,12 @@ func (g guard) Admit(ctx context.Context, resource string, t fencing.Token) (err
 	if g.db == nil {
 		return errors.New("sqlfence: nil database")
 	}
-	tx, err := g.db.BeginTx(ctx, nil)
-	if err != nil {
-		return fmt.Errorf("sqlfence: begin: %w", err)
-	}
-	// The last argument is the strategy for MySQL; other databases ignore it. Fence.Admit would also check that MySQL's
-	// repeatable-read view of the data is current. That is unnecessary here, since tx touches nothing but the token.
-	if err := g.fence.admit(ctx, tx, resource, t, g.fence.admitMySQL); err != nil {
-		_ = tx.Rollback() // nothing was written, and err is the more useful error
-		return err
-	}
-	if err := tx.Commit(); err != nil {
-		return fmt.Errorf("sqlfence: commit: %w", err)
-	}
-	return nil
+	return g.fence.Transact(ctx, g.db, nil, func(tx *sql.Tx) error {
+		return g.fence.admit(ctx, tx, resource, t, g.admitMySQL)
+	})
+}
+
+// admitMySQL skips the snapshot check of Fence.Admit, since tx touches nothing but the token.
+func (g guard) admitMySQL(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
+	return g.fence.lockMySQL(ctx, tx, func() error { return g.fence.admitMySQL(ctx, tx, resource, t) })
 }

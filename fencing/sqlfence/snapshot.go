@@ -71,8 +71,10 @@ func (f *Fence) admitMySQLWithSnapshotCheck(ctx context.Context, tx *sql.Tx, res
 	// A transaction takes its snapshot at its first plain read. If tx has provably taken none when it gets the row
 	// lock, its snapshot cannot be outdated, and the check below is skipped.
 	provenNoSnapshot, err := lockAndTryToProveNoSnapshot(ctx, tx, func() error {
-		_, err := tx.ExecContext(ctx, f.sql.lockRows, name, int64(t), counter)
-		return err
+		return f.lockMySQL(ctx, tx, func() error {
+			_, err := tx.ExecContext(ctx, f.sql.lockRows, name, int64(t), counter)
+			return err
+		})
 	})
 	if err != nil {
 		return err

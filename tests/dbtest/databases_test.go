@@ -38,6 +38,7 @@ type database struct {
 	dialect sqlfence.Dialect
 	levels  []sql.IsolationLevel
 	fence   *sqlfence.Fence
+	table   string // of fence
 	ledger  string
 }
 
@@ -116,7 +117,7 @@ var tables atomic.Int64
 func prepare(t *testing.T, d *database, columns string) *database {
 	unique := fmt.Sprintf("%d_%d_%d", os.Getpid(), time.Now().UnixNano(), tables.Add(1))
 	fenced := "Fencing_" + unique
-	d.ledger = "ledger_" + unique
+	d.table, d.ledger = fenced, "ledger_"+unique
 	var err error
 	d.fence, err = sqlfence.New(d.dialect, sqlfence.Table(fenced))
 	must(t, err)

@@ -106,6 +106,7 @@ func TestBehindPgBouncer(t *testing.T) {
 			return err
 		})
 	})
+	t.Run("sqlfence ends a silent holder's transaction", func(t *testing.T) { testIdleTimeout(t, p) })
 	// If this fails after an update of migrate, the package doc of migratelock can drop its warning.
 	t.Run("opening pgx/v5 leaks an advisory lock", func(t *testing.T) {
 		require.Zero(t, p.count(t, advisoryLocks))
