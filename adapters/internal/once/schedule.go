@@ -12,12 +12,29 @@ type Schedule interface {
 }
 
 // Every is the schedule of all multiples of an interval since 1970. It replaces the interval schedules of cron
-// libraries, which count from their own start and so differ between replicas. Such a library still fires once between
-// two consecutive multiples, so each firing maps to a time that all replicas share.
+// libraries, which count from their own start and so differ between replicas.
 type Every time.Duration
 
 // Next returns the first multiple after t.
 func (e Every) Next(t time.Time) time.Time { return Floor(t, time.Duration(e)).Add(time.Duration(e)) }
+
+// OnClock is Every for a scheduler that reads only the real clock.
+type OnClock struct {
+	Delay time.Duration // named as in cron.ConstantDelaySchedule, since users can encode a cron.Entry
+	clock func() time.Time
+}
+
+// On returns the real times at which clock shows the multiples. A nil clock is the real one.
+func (e Every) On(clock func() time.Time) OnClock { return OnClock{time.Duration(e), clock} }
+
+// Next returns the first such time after t.
+func (s OnClock) Next(t time.Time) time.Time {
+	var lead time.Duration
+	if s.clock != nil {
+		lead = time.Until(s.clock().Round(0))
+	}
+	return Every(s.Delay).Next(t.Add(lead)).Add(-lead)
+}
 
 // Floor returns the last multiple of d since 1970 that is not after t.
 func Floor(t time.Time, d time.Duration) time.Time {
@@ -47,15 +64,22 @@ func NewDiary(s Schedule, start time.Time, maxAge time.Duration) *Diary {
 
 // Due returns the planned times that have become due since the previous call. There are several if the caller is late.
 func (d *Diary) Due(now time.Time) (due []time.Time) {
+	due, _ = d.Advance(now)
+	return due
+}
+
+// Advance is like Due. If it skips times, passed is the schedule from the first of them, for Claims.ClaimAfter.
+func (d *Diary) Advance(now time.Time) (due []time.Time, passed Schedule) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	isDue := func(t time.Time) bool { return !t.IsZero() && !t.After(now) }
 	t := d.schedule.Next(d.last)
 	if !isDue(t) {
-		return nil
+		return nil, nil
 	}
 	// Skip to the first due time after the cutoff or, if there is none, to the latest due time.
 	if cutoff := now.Add(-d.maxAge); !t.After(cutoff) {
+		passed = remainder{d, t}
 		if r := d.schedule.Next(cutoff); isDue(r) {
 			t = r
 		} else {
@@ -68,5 +92,20 @@ func (d *Diary) Due(now time.Time) (due []time.Time) {
 		due = append(due, t)
 		d.last = t
 	}
-	return due
+	return due, passed
+}
+
+// A remainder is the part of a Diary's schedule that begins with first.
+type remainder struct {
+	diary *Diary
+	first time.Time
+}
+
+func (r remainder) Next(t time.Time) time.Time {
+	if t.Before(r.first) {
+		return r.first
+	}
+	r.diary.mu.Lock()
+	defer r.diary.mu.Unlock()
+	return r.diary.schedule.Next(t.In(r.first.Location())) // a cronspec without a zone uses that of t
 }

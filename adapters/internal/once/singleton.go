@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 )
 
 // A Singleton keeps the runs of one job from overlapping in the cluster, by holding a lock during each run. Begin a run
@@ -16,6 +18,7 @@ import (
 // hold the lock when the replica that runs it needs the lock.
 type Singleton struct {
 	node    *quorumlock.Node
+	job     string
 	lock    string
 	timeout time.Duration
 	onLost  func(error)
@@ -24,7 +27,7 @@ type Singleton struct {
 // NewSingleton returns the Singleton for a job. timeout bounds TryBegin and the wait for a release. If the lock is lost
 // during a run, onLost is called immediately, from another goroutine, with an error that matches quorumlock.ErrLost.
 func NewSingleton(node *quorumlock.Node, job string, timeout time.Duration, onLost func(error)) *Singleton {
-	return &Singleton{node: node, lock: singletonLock(job), timeout: timeout, onLost: onLost}
+	return &Singleton{node: node, job: job, lock: singletonLock(job), timeout: timeout, onLost: onLost}
 }
 
 // singletonLock returns the name of a job's lock. It normally starts with the job's name, since permissions and quotas
@@ -33,7 +36,7 @@ func singletonLock(job string) string {
 	// The lock must stay out of the fast tier, whose locks are not replicated. That tier reserves two prefixes:
 	// FastPrefix ("fast/") for its locks, and "fast tier/" for internal use. The suffix has no slash, so that a job
 	// named "fast" does not produce such a prefix.
-	const suffix = "#singleton"
+	const suffix = cron.LockSuffix
 	head := job
 	if strings.HasPrefix(job, quorumlock.FastPrefix) || strings.HasPrefix(job, "fast tier/") {
 		head = "singleton-job/" + job
@@ -46,11 +49,15 @@ func singletonLock(job string) string {
 }
 
 // TryBegin begins a run, which lasts until end is called. The error matches quorumlock.ErrHeld if another run is in
-// progress.
+// progress. The user has asked for that skip, so the adapters pass it to no callback, and it is counted here.
 func (s *Singleton) TryBegin(ctx context.Context) (end func(context.Context) error, err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	return s.watchHold(s.node.TryAcquire(ctx, s.lock))
+	hold, err := s.node.TryAcquire(ctx, s.lock)
+	if errors.Is(err, quorumlock.ErrHeld) {
+		(*node.Node)(s.node).JobStats().Update(s.job, func(stats *quorumlock.JobStats) { stats.Skips++ })
+	}
+	return s.watchHold(hold, err)
 }
 
 // Begin is like TryBegin, but waits for the other runs until ctx ends.
