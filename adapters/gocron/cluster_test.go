@@ -39,9 +39,6 @@ type monitor struct {
 }
 
 func (m monitor) JobSchedulingDelay(j gocron.Job, planned, _ time.Time) {
-	if j.Name() == "duration" { // planned for another moment of the second on each replica
-		planned = planned.Truncate(time.Second)
-	}
 	m.ledger.Ran(j.Name(), planned, m.replica)
 }
 

@@ -21,6 +21,14 @@
 // returned, and skips planned times that pass meanwhile. The election of a new Raft leader takes about a second, so
 // this matters for jobs that run every second.
 //
+// A new cluster of instances (quorumlock.Options.Discover) skips the runs that were planned before it began, since an
+// earlier cluster may have run them. That includes the immediate start of an interval job, until the next multiple of
+// the interval. Options.OnError gets an error for each, which does not match ErrTaken.
+//
+// If gocron passes over planned times, during a slow claim or at a concurrency limit, and no replica has claimed them,
+// Options.OnError is called at the job's next run. That needs permission to call quorumlock.Node.Jobs, and does not
+// apply to gocron.WithIntervalFromCompletion or to a singleton job with gocron.LimitModeReschedule.
+//
 // Once a planned time is claimed, no earlier time can be claimed. This matters if a replica's clock is ahead of the
 // others by more than the time between two runs. When that replica starts, its first claim jumps over planned times
 // that the others have not reached yet, and those runs are lost. If the claimed time is more than five minutes ahead,
@@ -35,6 +43,8 @@
 // first. The lock of a replica that died is freed when its lease expires. A replica that is partitioned for longer than
 // its lease loses the lock while its job keeps running, so the next run may overlap it. A job that cannot tolerate that
 // should take its own lock with quorumlock.Node.Do, and pass the fencing token to the store that it writes.
+//
+// A run that is skipped because the lock is held counts in quorumlock.Stats.Jobs, and does not reach Options.OnError.
 //
 // Options.OnError is called when the lock is lost during a run. It is also called when this process is not authorized
 // to take the lock, or the lock would exceed a quota. The job then runs without the lock, and may overlap a run on
@@ -53,11 +63,17 @@
 // pass while a scheduler is stopped are left to the other replicas. Runs of one job that have queued up on a replica
 // under gocron.LimitModeWait are merged into one.
 //
-// gocron counts the intervals of a gocron.DurationJob and of the crontab "@every" from each scheduler's own start. Such
-// a run claims its planned time rounded down to a multiple of the interval since 1970. A scheduler plans one run in
-// each interval, so there is one run per interval in the cluster. All replicas must use the same interval. If you
-// install a custom cron parser with gocron.WithCronImplementation, its schedules other than "@every" must give all
-// replicas the same times.
+// A gocron.DurationJob and the crontab "@every" fire at the multiples of the interval since 1970, however briefly each
+// process lives. So a job with an interval of 24 hours runs at midnight UTC. All replicas must use the same interval.
+// Some options choose other times. Such a run claims the multiple before it, so no interval has two runs:
+//
+//   - gocron.WithStartImmediately fires at each start, and counts the intervals from there.
+//   - gocron.WithStartDateTime and WithStartDateTimePast count from the given time. Give all replicas the same one. If
+//     it depends on a process's own start, the process may end before its first run.
+//   - gocron.WithIntervalFromCompletion counts from the replica's own last run, and uses the multiples until it has one.
+//
+// If you install a custom cron parser with gocron.WithCronImplementation, its schedules other than "@every" must give
+// all replicas the same times.
 //
 // NewJob refuses jobs whose planned times would differ between replicas: gocron.DurationRandomJob, and gocron.DailyJob,
 // WeeklyJob and MonthlyJob with an interval above 1. Unplanned runs, by Job.RunNow or gocron.WithStartImmediately, are

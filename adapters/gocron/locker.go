@@ -49,7 +49,8 @@ type locker struct {
 	onError      func(job string, err error)
 
 	mu      sync.Mutex
-	jobs    map[string]*jobState // by name
+	jobs    map[string]*jobState   // by name
+	adding  map[chan struct{}]bool // see beginAdd
 	running bool
 	started time.Time // when the scheduler was last started
 }
@@ -61,12 +62,14 @@ type jobState struct {
 	oneTime  bool          // whether the job is a gocron.OneTimeJob
 	claimer  *once.Claims  // claims the job's runs
 
-	overlapPolicy overlapPolicy   // what happens to a run while another is in progress
-	singleton     *once.Singleton // the cluster lock that keeps runs from overlapping
+	fromCompletion bool            // gocron.WithIntervalFromCompletion
+	overlapPolicy  overlapPolicy   // what happens to a run while another is in progress
+	singleton      *once.Singleton // the cluster lock that keeps runs from overlapping
 
 	mu             sync.Mutex
-	lastAttempted  time.Time // the last planned time that this replica tried to claim
-	attemptedEarly bool      // whether that time was still in the future
+	lastAttempted  time.Time   // the last planned time that this replica tried to claim
+	attemptedEarly bool        // whether that time was still in the future
+	lastPlan       []time.Time // gocron's list at that attempt; it drops the times that pass during a claim
 }
 
 // job is the subset of gocron.Job that the locker uses.
@@ -100,17 +103,20 @@ func (l *locker) lock(ctx context.Context, name string) (gocron.Lock, error) {
 			return nil, err
 		}
 	}
+	if err := l.awaitAdds(ctx); err != nil {
+		return nil, fmt.Errorf("%q: %w", name, err)
+	}
 	l.mu.Lock()
 	js, started := l.jobs[name], l.started
 	l.mu.Unlock()
 	if js == nil {
 		return nil, fmt.Errorf("%w: %q", ErrNotPlanned, name)
 	}
-	planned, err := js.dueTime(l.clock.Now(), started)
+	planned, passed, err := js.dueTime(l.clock.Now(), started)
 	if err != nil {
 		return nil, fmt.Errorf("%q: %w", name, err)
 	}
-	won, err := js.claimer.Claim(ctx, planned)
+	won, err := js.claimer.ClaimAfter(ctx, planned, passed, func(err error) { l.report(name, err) })
 	if err != nil {
 		return nil, err
 	}
@@ -139,13 +145,13 @@ func (l *locker) setRunning(running bool) {
 
 // dueTime returns the planned time of the run that gocron is starting: the latest time that is due, unless it was
 // already attempted or precedes the scheduler's start. gocron's list may begin with older times, since it keeps those
-// that it skipped while it was stopped or because of a concurrency limit.
-func (js *jobState) dueTime(now, started time.Time) (time.Time, error) {
+// that it skipped while it was stopped or because of a concurrency limit. dueTime also returns the result of passedOver.
+func (js *jobState) dueTime(now, started time.Time) (time.Time, timeList, error) {
 	js.mu.Lock()
 	defer js.mu.Unlock()
 	times, err := js.plannedTimes(now)
 	if err != nil {
-		return time.Time{}, err
+		return time.Time{}, nil, err
 	}
 	var latestDue, next time.Time
 	for _, t := range times {
@@ -173,17 +179,45 @@ func (js *jobState) dueTime(now, started time.Time) (time.Time, error) {
 		t = next
 	}
 	if t.IsZero() {
-		return time.Time{}, ErrNotPlanned
+		return time.Time{}, nil, ErrNotPlanned
 	}
-	js.lastAttempted, js.attemptedEarly = t, t.After(now)
+	passed := js.passedOver(times, started, t)
+	js.lastAttempted, js.attemptedEarly, js.lastPlan = t, t.After(now), slices.Clone(times)
 	switch {
-	case js.interval > 0: // replicas start at different times, so round down to a time that they share
-		return once.Floor(t, js.interval), nil
+	case js.interval > 0: // a start option may give each replica other times, so round down to one that they share
+		return once.Floor(t, js.interval), passed, nil
 	case js.oneTime || t.Nanosecond() == 0: // calendar schedules plan whole seconds
-		return t, nil
+		return t, passed, nil
 	}
 	// A fraction of a second reveals an unplanned run, started by gocron.WithStartImmediately.
-	return time.Time{}, ErrNotPlanned
+	return time.Time{}, nil, ErrNotPlanned
+}
+
+// passedOver returns the known planned times between the last attempt and due, as they would have been claimed.
+func (js *jobState) passedOver(times []time.Time, started, due time.Time) (passed timeList) {
+	if js.fromCompletion || js.overlapPolicy == overlapSkips { // a long run is meant to displace the next
+		return nil
+	}
+	for _, t := range slices.Concat(js.lastPlan, times) {
+		if t.After(js.lastAttempted) && !t.Before(started) && t.Before(due) {
+			if js.interval > 0 {
+				t = once.Floor(t, js.interval)
+			}
+			passed = append(passed, t)
+		}
+	}
+	slices.SortFunc(passed, time.Time.Compare)
+	return passed
+}
+
+// A timeList is a once.Schedule of sorted times.
+type timeList []time.Time
+
+func (l timeList) Next(t time.Time) time.Time {
+	if i := slices.IndexFunc(l, t.Before); i >= 0 {
+		return l[i]
+	}
+	return time.Time{}
 }
 
 // plannedTimes returns gocron's planned times for the job, fetching more until they extend past now or the schedule

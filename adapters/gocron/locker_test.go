@@ -89,7 +89,7 @@ func second(s float64) time.Time {
 // dueSeconds wraps js.dueTime for times given in seconds. The function returns the due time as a float64, or the error.
 func dueSeconds(js *jobState) func(now float64) any {
 	return func(now float64) any {
-		got, err := js.dueTime(second(now), time.Time{})
+		got, _, err := js.dueTime(second(now), time.Time{})
 		if err != nil {
 			return err
 		}

@@ -4,14 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
 	"github.com/google/uuid"
 	"github.com/jonboulle/clockwork"
-	"github.com/robfig/cron/v3"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/adapters/internal/once"
@@ -40,7 +39,8 @@ type Options struct {
 	// elected are then missed.
 	Elector *Elector
 	// OnError is called when a run is skipped although no other replica is known to have claimed it, for example
-	// without a quorum. Default: only gocron's own AfterLockError is called.
+	// without a quorum, or because it was planned before a new cluster began. Default: only gocron's own AfterLockError
+	// is called, and not for planned times that gocron itself passed over.
 	//
 	// It is also called when a run of a singleton job (gocron.WithSingletonMode) continues without its lock: the error
 	// matches quorumlock.ErrLost, ErrDenied or ErrQuota. gocron's AfterLockError is not called for these.
@@ -70,7 +70,7 @@ func newScheduler(claimStore once.Register, o Options, opts ...gocron.SchedulerO
 	}
 	l := &locker{
 		claimStore: claimStore, clock: o.Clock, claimTimeout: o.Patience, elector: o.Elector, onError: o.OnError,
-		jobs: make(map[string]*jobState),
+		jobs: make(map[string]*jobState), adding: make(map[chan struct{}]bool),
 	}
 	opts = append(opts[:len(opts):len(opts)], gocron.WithClock(o.Clock), gocron.WithDistributedLocker(l))
 	s, err := gocron.NewScheduler(opts...)
@@ -106,34 +106,65 @@ func (s *scheduler) StopJobsWithContext(ctx context.Context) error {
 
 // NewJob implements gocron.Scheduler. It can also return ErrSchedule and ErrSameName.
 func (s *scheduler) NewJob(d gocron.JobDefinition, t gocron.Task, options ...gocron.JobOption) (gocron.Job, error) {
-	var o overlapPolicy
-	j, err := s.Scheduler.NewJob(d, t, append(slices.Clip(options), detectOverlapPolicy(&o))...)
-	return s.registerOrRemove(j, o, err)
+	return s.add(d, options, func(all []gocron.JobOption) (gocron.Job, error) { return s.Scheduler.NewJob(d, t, all...) })
 }
 
 // Update implements gocron.Scheduler. It can also return ErrSchedule and ErrSameName, in which case it removes the job.
 func (s *scheduler) Update(id uuid.UUID, d gocron.JobDefinition, t gocron.Task, options ...gocron.JobOption) (gocron.Job, error) {
-	var o overlapPolicy
-	j, err := s.Scheduler.Update(id, d, t, append(slices.Clip(options), detectOverlapPolicy(&o))...)
-	return s.registerOrRemove(j, o, err)
+	return s.add(d, options, func(all []gocron.JobOption) (gocron.Job, error) { return s.Scheduler.Update(id, d, t, all...) })
 }
 
-// registerOrRemove takes the result of gocron's NewJob or Update, and adds the job to the locker. If the locker rejects
-// the job, it is removed from gocron.
-func (s *scheduler) registerOrRemove(j gocron.Job, o overlapPolicy, err error) (gocron.Job, error) {
+// add creates a job with gocron's NewJob or Update, and adds it to the locker. If the locker rejects the job, it is
+// removed from gocron.
+func (s *scheduler) add(d gocron.JobDefinition, options []gocron.JobOption, create func([]gocron.JobOption) (gocron.Job, error)) (gocron.Job, error) {
+	defer s.locker.beginAdd()()
+	js := new(jobState)
+	j, err := create(append(slices.Clip(options), startAtMultiple(d), detectOverlapPolicy(&js.overlapPolicy),
+		detectOption(&js.fromCompletion, gocron.WithIntervalFromCompletion())))
 	if err != nil || j == nil {
 		return j, err
 	}
-	if err := s.locker.addJob(j, o); err != nil {
+	if err := s.locker.addJob(j, js); err != nil {
 		return nil, errors.Join(fmt.Errorf("job %q: %w", j.Name(), err), s.RemoveJob(j.ID()))
 	}
 	return j, nil
 }
 
-// addJob checks that j's schedule gives all replicas the same planned times, and creates the job's state.
-func (l *locker) addJob(j gocron.Job, o overlapPolicy) error {
-	js := &jobState{job: j, claimer: once.NewClaims(l.claimStore, j.Name(), l.claimTimeout),
-		overlapPolicy: o, singleton: once.NewSingleton(l.node, j.Name(), l.claimTimeout, func(err error) { l.report(j.Name(), err) })}
+// beginAdd makes awaitAdds wait until end is called. A running gocron may fire a job before NewJob or Update returns it.
+func (l *locker) beginAdd() (end func()) {
+	done := make(chan struct{})
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.adding[done] = true
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		delete(l.adding, done)
+		close(done)
+	}
+}
+
+// awaitAdds waits for the calls of NewJob and Update that are in progress.
+func (l *locker) awaitAdds(ctx context.Context) error {
+	l.mu.Lock()
+	adding := maps.Clone(l.adding)
+	l.mu.Unlock()
+	for done := range adding {
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
+		if err := ctx.Err(); err != nil { // also if the job was rejected
+			return err
+		}
+	}
+	return nil
+}
+
+// addJob checks that j's schedule gives all replicas the same planned times, and completes the job's state.
+func (l *locker) addJob(j gocron.Job, js *jobState) error {
+	js.job, js.claimer = j, once.NewClaims(l.claimStore, j.Name(), l.claimTimeout)
+	js.singleton = once.NewSingleton(l.node, j.Name(), l.claimTimeout, func(err error) { l.report(j.Name(), err) })
 	switch d := j.Schedule().(type) {
 	case gocron.CronJobSchedule:
 		js.interval = intervalOf(d.Crontab)
@@ -157,18 +188,6 @@ func (l *locker) addJob(j gocron.Job, o overlapPolicy) error {
 		return fmt.Errorf("%w: %T", ErrSchedule, d)
 	}
 	return l.storeJob(js, j.Name(), 1 /* calendarStep */)
-}
-
-// intervalOf returns the interval of an "@every" crontab, as gocron's parser rounds
-// it, and 0 for any other. A time zone may precede it, and changes nothing.
-func intervalOf(crontab string) time.Duration {
-	at := strings.Index(crontab, "@every ")
-	if at < 0 {
-		return 0
-	}
-	schedule, _ := cron.ParseStandard(strings.TrimSpace(crontab[at:]))
-	every, _ := schedule.(cron.ConstantDelaySchedule)
-	return every.Delay
 }
 
 // storeJob stores a job's state under its name. calendarStep is the N of a job that runs every N days, weeks or months,

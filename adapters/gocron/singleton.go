@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
@@ -40,22 +39,6 @@ func overlapOption[J any](o *overlapPolicy, singleton, reschedule func(*J, time.
 		}
 		return nil
 	}
-}
-
-// hasOption reports whether j has all the field values that option sets on an empty job. gocron has no API for reading
-// a job's mode, and this comparison does not depend on the names of its private fields.
-func hasOption[J any](j *J, option func(*J, time.Time) error) bool {
-	var example J
-	if option(&example, time.Time{}) != nil {
-		return false
-	}
-	have := reflect.ValueOf(j).Elem()
-	for field, want := range reflect.ValueOf(&example).Elem().Fields() {
-		if !want.IsZero() && !want.Equal(have.FieldByIndex(field.Index)) {
-			return false
-		}
-	}
-	return true
 }
 
 // beginRun returns the lock that gocron holds during a run. This process must already have claimed the run, so that the

@@ -1,0 +1,41 @@
+package gocronlock
+
+import (
+	"reflect"
+	"time"
+)
+
+// gocron has no API for reading a job's options. These functions compare the job with an empty one that got the option,
+// so they do not depend on the names of private fields. They are generic because the job's type is private too.
+
+// hasOption reports whether j has all the field values that option sets.
+func hasOption[J any](j *J, option func(*J, time.Time) error) bool {
+	return matchFields(j, option, reflect.Value.Equal)
+}
+
+// hasOptionLike reports whether j got the option with any argument.
+func hasOptionLike[J any](j *J, option func(*J, time.Time) error) bool {
+	return matchFields(j, option, func(_, have reflect.Value) bool { return !have.IsZero() })
+}
+
+func matchFields[J any](j *J, option func(*J, time.Time) error, match func(want, have reflect.Value) bool) bool {
+	var example J
+	if option(&example, time.Time{}) != nil {
+		return false
+	}
+	have := reflect.ValueOf(j).Elem()
+	for field, want := range reflect.ValueOf(&example).Elem().Fields() {
+		if !want.IsZero() && !match(want, have.FieldByIndex(field.Index)) {
+			return false
+		}
+	}
+	return true
+}
+
+// detectOption returns a job option that stores in found whether option came before it.
+func detectOption[J any](found *bool, option func(*J, time.Time) error) func(*J, time.Time) error {
+	return func(j *J, _ time.Time) error {
+		*found = hasOption(j, option)
+		return nil
+	}
+}
