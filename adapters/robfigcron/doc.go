@@ -18,6 +18,9 @@
 // If a replica claims a run and dies, no replica runs it. If no quorum responds within Options.Patience, the replica
 // abandons the run, and it may be lost.
 //
+// A new cluster of instances (quorumlock.Options.Discover) skips the runs that were planned before it began, since an
+// earlier cluster may have run them. Options.OnError gets an error for each.
+//
 // Once a planned time is claimed, no earlier time can be claimed. This matters if a replica's clock is ahead of the
 // others by more than the time between two runs. When that replica starts, its first claim jumps over planned times
 // that the others have not reached yet, and those runs are lost. If the claimed time is more than five minutes ahead,
@@ -35,6 +38,8 @@
 // its job keeps running. A job that cannot tolerate that, or should wait rather than skip, should take its own lock
 // with quorumlock.Node.Do, and pass the fencing token to the store that it writes.
 //
+// A run that is skipped because the lock is held counts in quorumlock.Stats.Jobs, and does not reach Options.OnError.
+//
 // Options.OnError is called when the lock is lost during a run, and when a run is skipped because this process is not
 // authorized to take the lock or the lock would exceed a quota. A very long lock name is truncated and gets a hash
 // suffix.
@@ -45,15 +50,15 @@
 //
 // # How the planned time is determined
 //
-// A Cron does not pass the planned time to its jobs. So [Once], the job wrapper that [Add] uses, takes the schedule
+// A Cron does not pass the planned time to its jobs. So the job wrapper of [Add] and [Once] takes the schedule
 // too, and at each run computes which times have become due since the previous run. The claimed time comes from the
 // schedule, and the clock only decides whether it has passed. If a Cron fires twice for one time, as it does when its
 // timer is early, or if you run a job manually, no time is due and the job does not run. If a Cron fires so late that
 // the next time is due too, the job runs for both, in order. Times more than two seconds in the past are left to other
-// replicas, except for the latest.
+// replicas, except for the latest. Options.OnError is called if none has claimed them, provided that this process may
+// call quorumlock.Node.Jobs.
 //
-// A Cron counts the intervals of cron.Every and "@every" from its own start, which differs between replicas. So a run
-// of such a schedule claims the latest multiple of the interval since 1970 instead. A Cron fires once between two
-// consecutive multiples, so there is one run per interval in the cluster. A custom cron.Schedule must give all replicas
-// the same times.
+// With [Add], cron.Every and "@every" fire at the multiples of the interval since 1970, however briefly each process
+// lives. So "@every 24h" runs at midnight UTC. With [Once], the Cron counts the intervals from its own start, and a run
+// claims the latest multiple. A custom cron.Schedule must give all replicas the same times.
 package robfigcron

@@ -3,6 +3,7 @@ package robfigcron
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/robfig/cron/v3"
@@ -32,7 +33,7 @@ type Options struct {
 	// the election of a new Raft leader. Default: 10 s.
 	Patience time.Duration
 	// OnError is called when a run is abandoned although no other replica is known to have claimed it, for example
-	// without a quorum. Default: the run is skipped silently.
+	// without a quorum, or because it was planned before a new cluster began. Default: the run is skipped silently.
 	//
 	// With Singleton, it is also called when a run loses its lock and continues: the error matches quorumlock.ErrLost.
 	OnError func(job string, err error)
@@ -43,17 +44,48 @@ type Options struct {
 
 // Add adds a job to a Cron, to run once per planned time in the whole cluster. The
 // name identifies the job in the cluster. It has at most quorumlock.MaxNameLen bytes,
-// and must not be used for another job. Add panics if the schedule or the job is nil.
+// and must not be used for another job. Add panics if the schedule or the job is nil,
+// or if an interval is not positive.
+//
+// For cron.Every and "@every", the entry gets a schedule of the interval's multiples since 1970.
 func Add(c *cron.Cron, node *quorumlock.Node, name string, schedule cron.Schedule, job cron.Job, o Options) cron.EntryID {
 	o.Location = c.Location()
-	return c.Schedule(schedule, Once(node, name, schedule, o)(job))
+	job = wrapper(node, name, schedule, o)(job)
+	if every, ok := multiplesOf(schedule); ok {
+		schedule = every.On(o.Clock)
+	}
+	return c.Schedule(schedule, job)
 }
 
 // Once returns a wrapper for one job, for use in a cron.Chain with other wrappers.
 // Put it first: an outer wrapper could skip or delay a run before a replica has
 // claimed it. The schedule must be that of the job. Once panics if the schedule is
-// nil, and the wrapper panics if the job is nil.
+// nil or an interval is not positive, and the wrapper panics if the job is nil.
+//
+// Use Add for cron.Every and "@every", and give it the job inside your other wrappers. A wrapper cannot change when
+// the Cron fires, so such a job never runs if every process lives shorter than the interval. Once logs a warning about
+// that to the node's logger.
 func Once(node *quorumlock.Node, name string, schedule cron.Schedule, o Options) cron.JobWrapper {
+	if every, ok := multiplesOf(schedule); ok && node != nil {
+		once.Logger(node).Warn("robfigcron.Once runs this job only in a process that outlives its interval: use robfigcron.Add",
+			"job", name, "interval", time.Duration(every))
+	}
+	return wrapper(node, name, schedule, o)
+}
+
+// multiplesOf returns the times that all replicas share, if schedule is an interval.
+func multiplesOf(schedule cron.Schedule) (once.Every, bool) {
+	if p, ok := schedule.(*cron.ConstantDelaySchedule); ok {
+		schedule = *p
+	}
+	every, ok := schedule.(cron.ConstantDelaySchedule)
+	if ok && every.Delay <= 0 {
+		panic(fmt.Sprintf("robfigcron: the interval is %v, and must be positive", every.Delay))
+	}
+	return once.Every(every.Delay), ok
+}
+
+func wrapper(node *quorumlock.Node, name string, schedule cron.Schedule, o Options) cron.JobWrapper {
 	claim := claimWrapper(node, name, schedule, o)
 	if !o.Singleton {
 		return claim
@@ -103,11 +135,13 @@ func claimWrapper(claimStore once.Register, name string, schedule cron.Schedule,
 		o.Patience = DefaultPatience
 	}
 	var times once.Schedule = schedule
-	switch every := schedule.(type) {
-	case cron.ConstantDelaySchedule:
-		times = once.Every(every.Delay)
-	case *cron.ConstantDelaySchedule:
-		times = once.Every(every.Delay)
+	if every, ok := multiplesOf(schedule); ok {
+		times = every
+	}
+	report := func(err error) {
+		if o.OnError != nil {
+			o.OnError(name, err)
+		}
 	}
 	now := func() time.Time { return o.Clock().In(o.Location) }
 	claimer := once.NewClaims(claimStore, name, o.Patience)
@@ -117,10 +151,12 @@ func claimWrapper(claimStore once.Register, name string, schedule cron.Schedule,
 		}
 		dueTimes := once.NewDiary(times, now(), maxLateness) // yields each planned time once, when it is due
 		return cron.FuncJob(func() {
-			for _, planned := range dueTimes.Due(now()) {
-				won, err := claimer.Claim(context.Background(), planned)
-				if err != nil && o.OnError != nil {
-					o.OnError(name, err)
+			due, passed := dueTimes.Advance(now())
+			for _, planned := range due {
+				won, err := claimer.ClaimAfter(context.Background(), planned, passed, report)
+				passed = nil
+				if err != nil {
+					report(err)
 				}
 				if won {
 					j.Run()

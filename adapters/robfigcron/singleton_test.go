@@ -43,6 +43,7 @@ func TestSingletonHoldsAcrossReplicas(t *testing.T) {
 			close(finish)
 			first.Wait()
 			require.Equal(t, want, during, "runs beside the first")
+			require.EqualValues(t, 1-want, nodes[1].Stats().Jobs["sweep"].Skips)
 			time.Sleep(time.Second)
 			short.Run()
 			require.EqualValues(t, 1, runs.Load(), "runs after the first")
