@@ -31,6 +31,10 @@
 // If a leader's clock is ahead of the next leader's, the next leader waits until its own clock reaches times that are
 // still unclaimed. A new leader does not catch up on times before its own call of Register, by its own clock.
 //
+// A new cluster of instances (quorumlock.Options.Discover) skips the runs that were planned before it began, since an
+// earlier cluster may have run them. PostEnqueueFunc gets an error for each. It also gets one when a leader passes over
+// unclaimed times that are older than Options.CatchUp, provided that the process may call quorumlock.Node.Jobs.
+//
 // If a leader's clock jumps far ahead, that leader claims a planned time in the future, and no earlier time can be
 // claimed afterward. PostEnqueueFunc then gets quorumlock.ErrTickAhead for each lost time (quorumlock calls a planned
 // time a tick). Correct that clock, then call quorumlock.Admin.ForgetJob with the task's name.
@@ -46,6 +50,7 @@
 // only decides whether a time has passed. Inspector.SchedulerEntries shows when the placeholders are due. asynq's
 // history of each entry's enqueued tasks stays empty, because placeholders are never enqueued.
 //
-// asynq counts "@every" intervals from each scheduler's own start. This package maps them to multiples of the interval
-// since 1970, so there is one task per interval.
+// An "@every" task is enqueued at the multiples of the interval since 1970, however briefly each process lives. So
+// "@every 24h" is due at midnight UTC. Inspector.SchedulerEntries shows other times for it, since asynq counts from its
+// own start.
 package asynqlock

@@ -54,11 +54,13 @@ func (s *Scheduler) enqueueDue(e *entry) {
 	if s.checkLeader() != nil {
 		return
 	}
-	for _, planned := range e.dueTimes.Due(s.now()) {
+	due, passed := e.dueTimes.Advance(s.now())
+	for _, planned := range due {
 		if s.ctx.Err() != nil {
 			return
 		}
-		won, err := e.claimer.Claim(s.ctx, planned)
+		won, err := e.claimer.ClaimAfter(s.ctx, planned, passed, func(err error) { s.report(nil, err) })
+		passed = nil
 		var info *asynq.TaskInfo
 		if err == nil && !won {
 			continue
@@ -66,9 +68,13 @@ func (s *Scheduler) enqueueDue(e *entry) {
 		if err == nil {
 			info, err = s.enqueue(e, planned)
 		}
-		if f := s.opts.Scheduler.PostEnqueueFunc; f != nil {
-			f(info, err)
-		}
+		s.report(info, err)
+	}
+}
+
+func (s *Scheduler) report(info *asynq.TaskInfo, err error) {
+	if f := s.opts.Scheduler.PostEnqueueFunc; f != nil {
+		f(info, err)
 	}
 }
 

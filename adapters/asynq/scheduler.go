@@ -47,6 +47,7 @@ type Options struct {
 // It is safe for concurrent use.
 type Scheduler struct {
 	asynq      *asynq.Scheduler
+	intervals  *cron.Cron // fires "@every" entries at the multiples, since asynq accepts no custom schedule
 	client     *asynq.Client
 	redis      idempotentRedis // the Redis connections of client; a retried enqueue creates no duplicate
 	claimStore once.Register   // the cluster's record of claimed planned times; a *quorumlock.Node, or a fake in tests
@@ -63,7 +64,8 @@ type Scheduler struct {
 
 // An entry is a registered task and its schedule.
 type entry struct {
-	id             string // asynq's entry ID
+	id             string       // asynq's entry ID
+	intervalID     cron.EntryID // in Scheduler.intervals, or 0
 	name           string
 	task           *asynq.Task
 	opts           []asynq.Option
@@ -95,6 +97,7 @@ func newScheduler(claimStore once.Register, r asynq.RedisConnOpt, o Options, lea
 		o.CatchUp = DefaultCatchUp
 	}
 	s := &Scheduler{claimStore: claimStore, opts: o, campaign: lead, redis: newIdempotentRedis(r, o.Patience), entries: make(map[*asynq.Task]*entry)}
+	s.intervals = cron.New()
 	s.client = asynq.NewClientFromRedisClient(s.redis)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	// The user's callbacks are omitted, since asynq would call them for the placeholders.
@@ -138,6 +141,9 @@ func (s *Scheduler) Register(name, cronspec string, task *asynq.Task, opts ...as
 	if e.id, err = s.asynq.Register(cronspec, placeholder, blankTaskID()); err != nil {
 		return "", err
 	}
+	if every, ok := times.(once.Every); ok {
+		e.intervalID = s.intervals.Schedule(every.On(s.opts.Clock), cron.FuncJob(func() { s.onDue(placeholder) }))
+	}
 	s.entries[placeholder] = e
 	return e.id, nil
 }
@@ -160,6 +166,7 @@ func (s *Scheduler) Unregister(entryID string) error {
 	defer s.mu.Unlock()
 	for placeholder, e := range s.entries {
 		if e.id == entryID {
+			s.intervals.Remove(e.intervalID)
 			delete(s.entries, placeholder)
 		}
 	}
@@ -173,6 +180,7 @@ func (s *Scheduler) Start() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.intervals.Start()
 	s.leader = s.campaign(s.catchUp)
 	return nil
 }
@@ -182,6 +190,7 @@ func (s *Scheduler) Start() error {
 func (s *Scheduler) Shutdown() error {
 	s.cancel()
 	s.asynq.Shutdown()
+	<-s.intervals.Stop().Done()
 	s.mu.Lock()
 	leader := s.leader
 	s.mu.Unlock()
