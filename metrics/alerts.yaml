@@ -61,6 +61,27 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} lost locks because its session was not renewed in time"
           description: Its process was stalled or cut off for longer than the TTL allows.
+      - alert: QuorumlockJobOverdue
+        # A process may know only an older time, so the latest counts. In a rolling update that is briefly wrong in either
+        # direction, which would reset a `for`. So this asks for two and a half of the last ten minutes.
+        expr: count_over_time((time() - max by (job, name) (quorumlock_job_due_timestamp_seconds) > 600)[10m:30s]) >= 5
+        labels:
+          severity: warning
+        annotations:
+          summary: The scheduled job {{ $labels.name }} of {{ $labels.job }} is overdue
+          description: A run was due over ten minutes ago, and none has succeeded since. See `quorumlock jobs` and the log. The alert ends about eight minutes after a success.
+      - alert: QuorumlockJobSkipped
+        # A new process may skip a run before its first scrape, which increase() misses.
+        expr: |
+          count by (job, name) (
+            increase(quorumlock_job_skips_total[1h]) > 0
+              or (max_over_time(quorumlock_job_skips_total[1h]) > 0 unless max_over_time(quorumlock_job_skips_total[1h] offset 1h))
+          )
+        labels:
+          severity: warning
+        annotations:
+          summary: The scheduled job {{ $labels.name }} of {{ $labels.job }} has skipped a run
+          description: It will not be made up, and the log has its planned time. One skip for each job is normal at the first deployment with Discover.
       - alert: QuorumlockElections
         # The counter adds up all Raft groups, and has_leader has a series for each.
         expr: |

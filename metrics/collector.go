@@ -36,7 +36,8 @@ func ByName() Option {
 	return func(c *Collector) { c.labelByName = true }
 }
 
-// New returns a collector for a node, and enables the node's statistics. Earlier events are not counted.
+// New returns a collector for a node, and enables the node's statistics. Earlier events are not counted, except those
+// of jobs and elections.
 func New(node *quorumlock.Node, opts ...Option) *Collector {
 	c := &Collector{node: node, numBusiest: 10, groups: groupMetrics(len(node.Status().Groups) > 1)}
 	for _, o := range opts {
@@ -64,6 +65,7 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 		out <- d
 	}
 	out <- c.busiestDesc()
+	describeJobsAndElections(out)
 }
 
 // Collect sends the current value of each metric. It reads only local state.
@@ -75,6 +77,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 		}
 	}
 	c.collectGroups(out, &current.Status)
+	collectJobsAndElections(out, &current.Stats)
 	out <- prometheus.MustNewConstMetric(build, prometheus.GaugeValue, 1, version())
 	if until := current.Certificate; !until.IsZero() {
 		out <- prometheus.MustNewConstMetric(certificateStart, prometheus.GaugeValue, float64(current.CertificateStart.Unix()))

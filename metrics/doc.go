@@ -8,7 +8,8 @@
 // # Labels
 //
 // The number of series does not depend on the number of locks. There are series per reason for a rejected acquire, per
-// cause of a lost lock, per quota and per Raft group. No label contains a lock name, except with ByName.
+// cause of a lost lock, per quota and per Raft group. Each scheduled job and each election of this process has series
+// with its name in the label "name". No label contains the name of another lock, except with ByName.
 //
 // With several Raft groups (quorumlock.Options.Groups), has_leader, is_leader, term, applied_index,
 // entries_since_snapshot, snapshot_age_seconds and locks have one series per group, with a "group" label that counts

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -96,6 +98,7 @@ func (s *scene) play(t *testing.T) {
 	require.ErrorIs(t, expired.Err(), quorumlock.ErrLost) // Done alone would wait for the next renewal
 	<-expired.Done()
 
+	runJobAndSingleton(t, one)
 	for i := range 20 { // of each group some
 		require.NoError(t, one.Do(ctx, fmt.Sprint("many/", i), nothing))
 		_, err = one.Acquire(ctx, fmt.Sprint("kept/", i))
@@ -109,6 +112,31 @@ func (s *scene) play(t *testing.T) {
 	}
 	s.scrape(t)
 	s.scrape(t)
+}
+
+// runJobAndSingleton returns when a job has succeeded and a singleton leads. Both then idle until the test ends.
+func runJobAndSingleton(t *testing.T, n *quorumlock.Node) {
+	t.Helper()
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	running.Go(func() {
+		_ = election.Cron(t.Context(), n, "report", election.Every(100*time.Millisecond), func(ctx context.Context, _ time.Time, _ fencing.Token) error {
+			if !n.Stats().Jobs["report"].LastSuccess.IsZero() {
+				<-ctx.Done()
+			}
+			return nil
+		})
+	})
+	running.Go(func() {
+		_ = election.Run(t.Context(), n, "mailer", func(ctx context.Context, _ *election.Term) error {
+			<-ctx.Done()
+			return nil
+		})
+	})
+	testenv.Eventually(t, "the job has succeeded and the singleton leads", func() bool {
+		s := n.Stats()
+		return !s.Jobs["report"].LastSuccess.IsZero() && s.Elections["mailer"].Leading
+	})
 }
 
 // lag has one replica fall behind, and returns its instance.
@@ -136,7 +164,8 @@ func instance(replica uint64) string { return fmt.Sprintf("app-%d:9090", replica
 func nothing(context.Context, fencing.Token) error { return nil }
 
 // ofCalls are the panels that have nothing to show before someone asks for a lock.
-var ofCalls = []string{"Acquire latency", "Hold duration", "Proposal latency", "Apply duration", "Log sync latency", "Commands per batch", "Busiest names"}
+var ofCalls = []string{"Acquire latency", "Hold duration", "Proposal latency", "Apply duration", "Log sync latency", "Commands per batch", "Busiest names",
+	"Time since job success", "Jobs overdue", "Job duration", "Job failures and skips", "Singleton leaders", "Singleton failures"}
 
 // Every query of the dashboard is answered, with the labels that its legend names.
 func TestQueriesAreAnswered(t *testing.T) {
@@ -213,7 +242,7 @@ func requireLegends(t *testing.T, d *classic, answers map[string]promql.Matrix, 
 		for _, one := range answers[where] {
 			legend := legendLabel.ReplaceAllStringFunc(*q.LegendFormat, func(name string) string {
 				name = strings.Trim(name, "{}")
-				if slices.Contains(missing, name) {
+				if slices.Contains(missing, name) && (name != "name" || where == "Busiest names A") { // jobs and singletons always have names
 					require.False(t, one.Metric.Has(name), "%s: %s", where, name)
 				} else {
 					require.True(t, one.Metric.Has(name), "%s: %s", where, name)
@@ -281,6 +310,8 @@ func requireNumbers(t *testing.T, answers map[string]promql.Matrix) {
 	require.EqualValues(t, 1, last("Leaders A"))
 	require.EqualValues(t, 3, last("Voters A"))
 	require.GreaterOrEqual(t, last("Locks A"), 21.0, "20 that are kept, and one of a few")
+	require.EqualValues(t, 1, last("Singleton leaders A", "name", "mailer"))
+	require.Positive(t, last("Job duration A", "name", "report"))
 	require.Positive(t, last("Term A"))
 	require.Positive(t, last("Grants A", "instance", "app-1:9090"))
 	require.Positive(t, last("Refusals A", "reason", "held"))

@@ -1,0 +1,76 @@
+package grafanatest
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/rulefmt"
+	"github.com/stretchr/testify/require"
+)
+
+// firing samples a metric of one scheduled job at two instances, and returns the minutes in which an alert starts and
+// ends. A negative value is no sample.
+func firing(t *testing.T, alert, metric string, values func(start float64, minute int) [2]float64) (edges []int) {
+	t.Helper()
+	s := newServer(t)
+	for s.now.Sub(s.start) < 150*time.Minute {
+		s.now = s.now.Add(scrapeInterval)
+		for i, v := range values(float64(s.start.Unix()), int(s.now.Sub(s.start).Minutes())) {
+			if v >= 0 {
+				s.sample(metric, job, instance(uint64(i)), v, "name", "nightly")
+			}
+		}
+	}
+	all := rules(t, s)
+	rule := all[slices.IndexFunc(all, func(r rulefmt.Rule) bool { return r.Alert == alert })]
+	require.Zero(t, rule.For, "only the expression is evaluated")
+	step := scrapeInterval.Milliseconds()
+	for _, one := range s.query(t, rule.Expr) {
+		require.Equal(t, map[string]string{"job": job, "name": "nightly"}, one.Metric.Map())
+		for i, p := range one.Floats {
+			if i == 0 || i == len(one.Floats)-1 || one.Floats[i+1].T-one.Floats[i-1].T > 2*step {
+				edges = append(edges, int(time.UnixMilli(p.T).Sub(s.start).Minutes()))
+			}
+		}
+	}
+	return edges
+}
+
+func TestOverdueAlert(t *testing.T) {
+	for name, c := range map[string]struct {
+		overdue func(minute int) bool // according to the second instance; the first always says so
+		want    []int
+	}{
+		"a stale instance":                       {func(int) bool { return false }, nil},
+		"nine minutes late":                      {func(m int) bool { return m < 9 }, nil},
+		"only stale instances during a handover": {func(m int) bool { return m == 30 }, nil},
+		"a success after an hour":                {func(m int) bool { return m < 60 }, []int{12, 67}},
+		"new processes in a rolling update":      {func(m int) bool { return m < 20 || m > 50 || m%3 == 0 }, []int{12, 150}},
+	} {
+		require.Equal(t, c.want, firing(t, "QuorumlockJobOverdue", "quorumlock_job_due_timestamp_seconds", func(start float64, m int) [2]float64 {
+			if c.overdue(m) {
+				return [2]float64{start, start}
+			}
+			return [2]float64{start, start + 86400}
+		}), name)
+	}
+}
+
+func TestSkippedAlert(t *testing.T) {
+	for name, c := range map[string]struct {
+		counts [3]float64 // from the minutes 0, 70 and 80
+		want   []int
+	}{
+		"a new process":                    {[3]float64{-1, 0, 0}, nil},
+		"a skip":                           {[3]float64{0, 1, 1}, []int{70, 129}},
+		"a skip before the first scrape":   {[3]float64{-1, 1, 1}, []int{70, 129}},
+		"the process stops after its skip": {[3]float64{-1, 1, -1}, []int{70, 129}},
+		"an old skip, and failed scrapes":  {[3]float64{1, -1, 1}, []int{0, 59}},
+		"an old skip, and a restart":       {[3]float64{1, 0, 0}, []int{0, 59}},
+	} {
+		require.Equal(t, c.want, firing(t, "QuorumlockJobSkipped", "quorumlock_job_skips_total", func(_ float64, m int) [2]float64 {
+			return [2]float64{0, c.counts[min(max(m-60, 0)/10, 2)]}
+		}), name)
+	}
+}
