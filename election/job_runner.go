@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"runtime/debug"
 	"time"
 
@@ -37,13 +36,13 @@ type jobRunner struct {
 
 // loop takes the job's lock whenever something is to do. So it also queues behind another process's run, and learns of its end.
 func (r *jobRunner) loop(ctx context.Context) error {
-	schedule, began := r.planner.Schedule, r.env.Uptime()
+	schedule, began := r.planner.Schedule, r.env.LeaseClock()
 	due := cron.Time(schedule.Next(r.now()))
 	r.updateStats(func(s *quorumlock.JobStats) { s.Due = due })
 	if err := impl(r.node).AwaitClockLead(ctx); err != nil {
 		return err
 	}
-	r.planner.Start = r.now() - (r.env.Uptime() - began).Milliseconds()
+	r.planner.Start = r.now() - (r.env.LeaseClock() - began).Milliseconds()
 	for {
 		var next int64
 		err := r.retry(ctx, func() error {
@@ -83,6 +82,7 @@ func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
 		r.reportMissed(missed, &quorumlock.TickError{Job: r.name, Planned: cron.Time(missed.Last), Now: cron.Time(now), Last: record.Latest()})
 		return cron.Plan{}, r.planner.Schedule.Err()
 	}
+	r.reportMissed(r.planner.Unrecorded(&record), cron.ErrUncertain)
 	from, _ := n.ClaimsFrom()
 	plan, due := r.planner.Plan(&record, now, max(from.UnixMilli(), 0))
 	r.updateStats(func(s *quorumlock.JobStats) {
@@ -191,9 +191,9 @@ func (r *jobRunner) attempt(ctx context.Context, hold *quorumlock.Hold, plan *cr
 	err := hold.Err()
 	if err == nil {
 		r.log.Debug("run began", "planned", planned, "token", hold.Token())
-		began := r.env.Uptime()
+		began := r.env.LeaseClock()
 		err = errors.Join(r.call(ctx, planned, hold.Token()), hold.Err())
-		r.updateStats(func(s *quorumlock.JobStats) { s.LastDuration = r.env.Uptime() - began })
+		r.updateStats(func(s *quorumlock.JobStats) { s.LastDuration = r.env.LeaseClock() - began })
 	}
 	if err != nil {
 		r.reportFailure(plan.Run, err)
@@ -252,7 +252,7 @@ func (r *jobRunner) retry(ctx context.Context, f func() error) error {
 			logged = true
 			r.log.Warn("the job waits for the cluster", "err", err)
 		}
-		if err := r.sleep(ctx, d/2+rand.N(d)); err != nil {
+		if err := r.sleep(ctx, r.env.Jitter.Around(d)); err != nil {
 			return err
 		}
 	}
@@ -281,7 +281,8 @@ func (r *jobRunner) sleepUntil(ctx context.Context, planned int64) error {
 			return err
 		}
 	}
-	return r.sleep(ctx, rand.N(r.planner.Schedule.Unit(planned)))
+	unit := r.planner.Schedule.Unit(planned)
+	return r.sleep(ctx, r.env.Jitter.Around(unit)-unit/2)
 }
 
 // sleep returns an error as soon as ctx ends or the node stops.

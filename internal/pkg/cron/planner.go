@@ -33,7 +33,7 @@ type Plan struct {
 // The causes of missed runs.
 var (
 	errReplaced  = errors.New("a later run is due, after an outage or a long run")
-	errUncertain = errors.New("this cluster cannot know whether an earlier one ran them, which is also so in a first deployment")
+	ErrUncertain = errors.New("this cluster cannot know whether an earlier one ran them, which is also so in a first deployment")
 )
 
 // A Planner is one process's knowledge of a job. It outlasts a cluster that loses its record.
@@ -42,7 +42,7 @@ type Planner struct {
 	AtLeastOnce bool
 	Start       int64 // this process answers for the runs after this time
 
-	settled   int64        // the runs up to this one are claimed or reported
+	settled   int64        // the runs up to this one have succeeded or been reported
 	succeeded int64        // the last run that is known to have succeeded
 	matching  Registration // the last one that was seen to be of this schedule
 }
@@ -63,10 +63,21 @@ func (p *Planner) Blocked(r *Record, now, agreed int64) (missed Runs, isBlocked 
 	return p.Schedule.between(max(p.Start, p.settled), now), true
 }
 
+// Unrecorded returns the runs that only this process can miss: a younger one has registered the job, and claimed a later run.
+func (p *Planner) Unrecorded(r *Record) Runs {
+	if !p.matches(r.Registration) {
+		return Runs{}
+	}
+	return p.Schedule.between(max(p.Start, p.settled), min(r.Registration.Since, r.last()-1))
+}
+
 // Plan returns what is to do for a job that is not blocked, and JobStats.Due. Unless r was read under the job's lock, it only
 // shows whether the lock is needed. claimsFrom is the start of a cluster of instances, and 0 in any other.
 func (p *Planner) Plan(r *Record, now, claimsFrom int64) (plan Plan, due int64) {
-	p.Settle(r.last())
+	p.Settle(max(r.Claimed.Tick-1, r.Succeeded.Tick, r.Failed.Tick))
+	if r.Claimed.Skipped {
+		p.Settle(r.Claimed.Tick)
+	}
 	p.succeeded = max(p.succeeded, r.Succeeded.Tick)
 	plan.Adopted, plan.Abandoned = p.unfinished(r)
 	succeeded := max(p.succeeded, plan.Adopted)
@@ -150,13 +161,13 @@ func (p *Planner) planAtMostOnce(plan *Plan, after, now, claimsFrom int64, isRec
 	switch latest := p.Schedule.latest(after, now); {
 	case latest == 0:
 	case latest < claimsFrom:
-		plan.miss(p.Schedule.between(after, latest), errUncertain)
+		plan.miss(p.Schedule.between(after, latest), ErrUncertain)
 		plan.Claim = latest // so that Jobs shows it as skipped
 	case claimsFrom != 0, isRecorded(latest), latest > p.Start && now-latest <= onTime:
 		plan.miss(p.Schedule.between(after, latest-1), errReplaced)
 		plan.Claim, plan.Run = latest, latest
 	default:
-		plan.miss(p.Schedule.between(after, latest), errUncertain)
+		plan.miss(p.Schedule.between(after, latest), ErrUncertain)
 	}
 }
 

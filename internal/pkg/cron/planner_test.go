@@ -1,0 +1,48 @@
+package cron
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+func at(minutes float64) int64 { return midnight + int64(minutes*minute) }
+
+func tick(minutes float64) locktype.JobInfo { return locktype.JobInfo{Tick: at(minutes)} }
+
+// A process that has seen the run of minute 1 succeed meets another cluster.
+func TestPlanOfASurvivor(t *testing.T) {
+	s := mustSchedule(t, Every(time.Minute))
+	registered := func(minutes float64) Registration { return Registration{at(minutes), s.fingerprint(at(minutes))} }
+	for name, c := range map[string]struct {
+		atLeastOnce     bool
+		record          Record
+		now, claimsFrom int64
+		run             int64
+		missed          uint64
+	}{
+		"on time":                {now: at(2.01), run: at(2)},
+		"late":                   {now: at(2.1), missed: 1},
+		"late, at instances":     {now: at(2.5), claimsFrom: at(1.9), run: at(2)},
+		"before the founding":    {now: at(3.5), claimsFrom: at(3.1), missed: 2},
+		"repeated":               {atLeastOnce: true, now: at(3.5), claimsFrom: at(3.1), run: at(3), missed: 1},
+		"known to be done":       {atLeastOnce: true, now: at(1.5), claimsFrom: at(1.4)},
+		"only its failure":       {atLeastOnce: true, record: Record{Failed: tick(2)}, now: at(2.5), run: at(2)},
+		"only its claim":         {atLeastOnce: true, record: Record{Claimed: locktype.JobInfo{Tick: at(2), Restored: true}}, now: at(2.5), run: at(2)},
+		"a newcomer was earlier": {record: Record{Claimed: tick(5), Succeeded: tick(5), Registration: registered(4.5)}, now: at(5.5), missed: 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := Planner{Schedule: s, AtLeastOnce: c.atLeastOnce, Start: at(.5)}
+			plan, _ := p.Plan(&Record{Claimed: tick(1), Succeeded: tick(1), Registration: registered(.5)}, at(1.1), 0)
+			require.Zero(t, plan)
+
+			unrecorded := p.Unrecorded(&c.record)
+			plan, _ = p.Plan(&c.record, c.now, c.claimsFrom)
+			require.Equal(t, c.run, plan.Run)
+			require.Equal(t, c.missed, unrecorded.Count+plan.Missed.Count)
+		})
+	}
+}
