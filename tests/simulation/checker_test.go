@@ -56,6 +56,17 @@ func (s sketch) fault(k feature, from, to float64) {
 	s.Faults = append(s.Faults, &Fault{Kind: k, From: at(from), To: at(to), Slot: -1})
 }
 
+// cronJob adds a job that is planned at 20, 40 and 60, with a successful attempt of each of the given runs.
+func (s sketch) cronJob(runs ...float64) *CronJob {
+	j := &CronJob{Planned: []moment{at(20), at(40), at(60)}, Final: at(60)}
+	for i, planned := range runs {
+		from := at(planned + float64(i))
+		j.Attempts = append(j.Attempts, &CronAttempt{Life: string(kindClient), Planned: at(planned), From: from, Until: from, Token: fencing.Token(i), Succeeded: true})
+	}
+	s.Plan.Features, s.CronJobs = []feature{discovery}, append(s.CronJobs, j)
+	return j
+}
+
 func (s sketch) force(c *Claim, when float64) {
 	s.Forces = append(s.Forces, &Force{Name: c.Name, Owner: c.Owner, Token: c.Token, From: at(when), To: at(when), Confirmed: true})
 }
@@ -307,6 +318,28 @@ var badHistories = []struct {
 	{"quotas", "one hold too many", func(s sketch) func() {
 		a, _, _ := s.hold(kindClient, "a", 1, 1, 5), s.hold(kindClient, "b", 1, 2, 5), s.hold(kindClient, "fast/c", 1, 3, 5)
 		return func() { a.Until = at(2) }
+	}},
+	{"cron runs are exclusive", "run twice", func(s sketch) func() {
+		j := s.cronJob(20, 40, 40, 60)
+		return func() { j.AtLeastOnce = true }
+	}},
+	{"cron runs are exclusive", "overlap", func(s sketch) func() {
+		a := s.cronJob(20, 40, 60).Attempts[0]
+		a.Until = at(45)
+		return func() { a.Until = at(40) }
+	}},
+	{"cron runs are made up", "skipped without a founding", func(s sketch) func() {
+		s.cronJob(20, 40).Reports = []CronReport{{At: at(70), First: at(60), Last: at(60), IsSkip: true}}
+		return func() { s.Foundings = []moment{at(55)} }
+	}},
+	{"cron runs are made up", "not repeated", func(s sketch) func() {
+		j := s.cronJob(20, 40)
+		j.AtLeastOnce, j.Reports = true, []CronReport{{At: at(70), First: at(60), Last: at(60)}}
+		return func() { j.AtLeastOnce = false }
+	}},
+	{"cron misses are reported", "a silent gap", func(s sketch) func() {
+		j := s.cronJob(20, 60)
+		return func() { j.Reports = []CronReport{{At: at(60), First: at(40), Last: at(40), IsSkip: true}} }
 	}},
 	{"ticks", "claimed twice", func(s sketch) func() {
 		s.Ticks = []Tick{{Tick: 1}, {Tick: 1}}

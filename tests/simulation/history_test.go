@@ -30,13 +30,14 @@ type History struct {
 	Looks     []*Look
 	LogHolds  []*LogHold
 	Ticks     []Tick
-	Runs      []*Run    `json:",omitempty"`
-	Polls     []*Poll   `json:",omitempty"`
-	Foundings []moment  `json:",omitempty"`
-	Goals     []*Goal   `json:",omitempty"`
-	RunCalls  []RunCall `json:",omitempty"`
-	Log       []string  `json:",omitempty"` // of the real replicas, for whoever reads a saved history
-	Surprises []string  // errors that no fault explains, and what the auditor of a log objects to
+	Runs      []*Run     `json:",omitempty"`
+	Polls     []*Poll    `json:",omitempty"`
+	Foundings []moment   `json:",omitempty"`
+	Goals     []*Goal    `json:",omitempty"`
+	RunCalls  []RunCall  `json:",omitempty"`
+	CronJobs  []*CronJob `json:",omitempty"`
+	Log       []string   `json:",omitempty"` // of the real replicas, for whoever reads a saved history
+	Surprises []string   // errors that no fault explains, and what the auditor of a log objects to
 }
 
 // A kind is the way in which a process reaches the cluster.

@@ -20,7 +20,6 @@ const (
 // startService starts what each pod of a Deployment runs: the singleton, a scheduled job, and locks of its own that it keeps.
 func (w *fleet) startService(l *life) {
 	l.jobs.Go(w.newWorker(l, l.dice.fork()).runSingleton)
-	w.background.Go(l.jobs.Wait)
 	w.background.Go(w.newWorker(l, l.dice.fork()).claimEveryRun)
 	names := []string{"own/" + l.Process}
 	for i := 0; i < 4 && w.has(fastTier); i++ { // in several slots

@@ -12,8 +12,10 @@ import (
 	"github.com/quorumlock/quorumlock/election"
 )
 
-// startProgram starts what every instance and remote client runs: workers, a candidate of an election, and two scheduled jobs.
+// startProgram starts what every instance and remote client runs: workers, a candidate of an election, and scheduled jobs.
 func (w *fleet) startProgram(l *life) {
+	defer w.background.Go(l.jobs.Wait)
+	w.startCronJobs(l)
 	if w.has(kubernetes) {
 		w.startService(l)
 		return

@@ -66,6 +66,7 @@ func playInstances(t *testing.T, p *Plan) *History {
 		ctx, cancel := context.WithCancel(context.Background())
 		h.Start = time.Now().Add(-1).UTC()
 		w := newFleet(ctx, h, dir, simnet.New(simnet.Config{UserTimeout: 3 * p.Election, KeepAlive: 19 * time.Second})) // as the transport sets them
+		w.planCronJobs()
 		var operator sync.WaitGroup
 		operating, dismiss := context.WithCancel(ctx)
 		if p.has(join) {
@@ -85,6 +86,7 @@ func playInstances(t *testing.T, p *Plan) *History {
 		dismiss()
 		operator.Wait()
 		w.probeInstances()
+		w.awaitCronJobs()
 		w.closeAll(cancel)
 	})
 	return h

@@ -1,0 +1,57 @@
+package simulation
+
+import "slices"
+
+// cronRunsAreExclusive: the attempts of a job do not overlap, their tokens grow, and only AtLeastOnce repeats a run.
+func (k *checker) cronRunsAreExclusive() {
+	for _, j := range k.CronJobs {
+		for i, b := range j.Attempts {
+			for _, a := range j.Attempts[:i] {
+				isWrong := a.Until > b.From || a.Token >= b.Token || a.Planned == b.Planned && !j.AtLeastOnce
+				if isWrong && !k.maybeSplitAt(a.From) && !k.maybeSplitAt(b.From) {
+					k.report("%s: %+v, and then %+v", j.Name, *a, *b)
+				}
+			}
+		}
+	}
+}
+
+// cronRunsAreMadeUp: a run is given up only for a later one, or by default if an earlier cluster may have begun it.
+func (k *checker) cronRunsAreMadeUp() {
+	for _, j := range k.CronJobs {
+		if !j.isFinished() {
+			k.report("%s: nothing became of the run at %v", j.Name, j.Final)
+		}
+		for _, r := range j.Reports {
+			isReplaced := slices.ContainsFunc(j.Planned, func(later moment) bool { return r.Last < later && later <= r.At })
+			if r.IsSkip && !isReplaced && (j.AtLeastOnce || !k.foundedBetween(r.Last, r.At)) {
+				k.report("%s: no reason for %+v", j.Name, r)
+			}
+		}
+	}
+}
+
+// cronMissesAreReported: each run succeeds or is reported, if a cluster or a process has known the job before and after it.
+func (k *checker) cronMissesAreReported() {
+	for _, j := range k.CronJobs {
+		for _, planned := range j.Planned {
+			if !j.hasSucceeded(planned) && !j.isReported(planned) && k.canKnowOf(j, planned) {
+				k.report("%s: nobody heard of the run at %v", j.Name, planned)
+			}
+		}
+	}
+}
+
+func (k *checker) canKnowOf(j *CronJob, planned moment) bool {
+	return slices.ContainsFunc(j.Attempts, func(after *CronAttempt) bool {
+		return after.Planned > planned && (k.lives[after.Life].Begun < planned && k.lives[after.Life].Kind == kindInstance ||
+			slices.ContainsFunc(j.Attempts, func(before *CronAttempt) bool {
+				return before.Planned <= planned && !k.foundedBetween(before.From, after.From)
+			}))
+	})
+}
+
+// foundedBetween reports whether a founding with its grace period overlaps a span.
+func (k *checker) foundedBetween(from, to moment) bool {
+	return slices.ContainsFunc(k.Foundings, func(at moment) bool { return at <= to && from <= at+k.Plan.TTL })
+}

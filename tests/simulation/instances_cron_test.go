@@ -1,0 +1,162 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/fencing"
+)
+
+// A CronJob is a job for which every process calls election.Cron.
+type CronJob struct {
+	Name        string
+	AtLeastOnce bool
+	Planned     []moment
+	Final       moment // the last run that was due when the events had ended
+	Attempts    []*CronAttempt
+	Reports     []CronReport
+}
+
+// A CronAttempt is a call of a job's function, which relied on the lock from From until Until.
+type CronAttempt struct {
+	Life                 string
+	Planned, From, Until moment
+	Token                fencing.Token
+	Succeeded            bool
+}
+
+// A CronReport is a log record of failed or skipped runs.
+type CronReport struct {
+	Life            string
+	At, First, Last moment
+	IsSkip          bool
+}
+
+func (j *CronJob) hasSucceeded(planned moment) bool {
+	return slices.ContainsFunc(j.Attempts, func(a *CronAttempt) bool { return a.Planned == planned && a.Succeeded })
+}
+
+func (j *CronJob) isReported(planned moment) bool {
+	return slices.ContainsFunc(j.Reports, func(r CronReport) bool { return r.First <= planned && planned <= r.Last })
+}
+
+// isFinished reports whether the final run, or a later one, has had what its job promises.
+func (j *CronJob) isFinished() bool {
+	return slices.ContainsFunc(j.Planned, func(planned moment) bool {
+		return planned >= j.Final && (j.hasSucceeded(planned) || !j.AtLeastOnce && j.isReported(planned))
+	})
+}
+
+// planCronJobs gives each promise a job that runs throughout, and one whose only run falls into an event.
+func (w *fleet) planCronJobs() {
+	d := newDice(w.Seed, "cron")
+	whole := func(m moment) moment { return w.start.Add(m).Truncate(time.Millisecond).Sub(w.start) }
+	for _, atLeastOnce := range []bool{false, true} {
+		periodic := &CronJob{Name: fmt.Sprint("periodic/", atLeastOnce), AtLeastOnce: atLeastOnce}
+		for at := w.TTL/2 + d.upTo(w.TTL); at < min(w.Span, time.Hour); at += w.TTL/2 + d.upTo(2*w.TTL) {
+			periodic.Planned = append(periodic.Planned, whole(at))
+		}
+		w.history.CronJobs = append(w.history.CronJobs, periodic)
+		if len(w.Events) > 0 && !w.has(kubernetes) { // a Deployment's events have no fixed times
+			at := max(pick(d, w.Events...).At+pick(d, -d.upTo(2*time.Second), d.upTo(2*w.TTL)), w.TTL/2)
+			w.history.CronJobs = append(w.history.CronJobs, &CronJob{Name: fmt.Sprint("single/", atLeastOnce), AtLeastOnce: atLeastOnce, Planned: []moment{whole(at)}})
+		}
+	}
+}
+
+// awaitCronJobs leaves time for the longest backoff, after a dead holder's session has expired.
+func (w *fleet) awaitCronJobs() {
+	for _, j := range w.history.CronJobs {
+		if due, _ := slices.BinarySearch(j.Planned, w.now()); due > 0 {
+			j.Final = j.Planned[due-1]
+		}
+	}
+	w.await(3*time.Minute, func() (done bool) {
+		w.note(func() {
+			done = !slices.ContainsFunc(w.history.CronJobs, func(j *CronJob) bool { return !j.isFinished() })
+		})
+		return done
+	})
+}
+
+func (w *fleet) startCronJobs(l *life) {
+	for _, j := range w.history.CronJobs {
+		l.jobs.Go((&cronCaller{w.newWorker(l, newDice(w.Seed, l.Name+j.Name)), j}).call)
+	}
+}
+
+// A cronCaller is the schedule, the function and the log handler of one call of election.Cron.
+type cronCaller struct {
+	*worker
+	job *CronJob
+}
+
+func (c *cronCaller) call() {
+	opts := []election.Option{election.Logger(slog.New(c))}
+	if c.job.AtLeastOnce {
+		opts = append(opts, election.AtLeastOnce())
+	}
+	err := election.Cron(c.life.ctx, c.life.node, c.job.Name, c, c.attempt, opts...)
+	if err != nil && c.life.ctx.Err() == nil && read(c.world, &c.life.Ended) == 0 {
+		c.surprise("%s: election.Cron has returned %v", c.life.Name, err)
+	}
+}
+
+func (c *cronCaller) Next(t time.Time) time.Time {
+	if i, _ := slices.BinarySearch(c.job.Planned, t.Sub(c.start)+1); i < len(c.job.Planned) {
+		return c.start.Add(c.job.Planned[i])
+	}
+	return time.Time{}
+}
+
+// attempt is short or outlasts the next planned time, and may fail if it is the run's first.
+func (c *cronCaller) attempt(ctx context.Context, planned time.Time, token fencing.Token) error {
+	a := &CronAttempt{Life: c.life.Name, Planned: planned.Sub(c.start), From: c.now(), Until: c.now(), Token: token}
+	var isRetry bool
+	c.note(func() {
+		isRetry = slices.ContainsFunc(c.job.Attempts, func(b *CronAttempt) bool { return b.Planned == a.Planned })
+		c.job.Attempts = append(c.job.Attempts, a)
+	})
+	for end := min(c.now()+c.dice.upTo(pick(c.dice, time.Second, 5*time.Second, 2*c.TTL)), c.Span); ctx.Err() == nil && c.now() < end; pause(ctx, c.Election/2) {
+		c.note(func() { a.Until = c.now() })
+	}
+	c.life.process.clock.Awake()
+	if c.hasCrashed() {
+		pause(c.ctx, c.Election) // until its node is closed, so that no outcome is recorded
+	}
+	if ctx.Err() != nil || !isRetry && c.dice.chance(.25) {
+		return errors.New("the job has failed")
+	}
+	c.note(func() { a.Succeeded = true })
+	return nil
+}
+
+func (c *cronCaller) hasCrashed() (crashed bool) {
+	c.note(func() { crashed = c.life.Ended != 0 && c.life.Exit != byShutdown })
+	return crashed
+}
+
+func (c *cronCaller) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelWarn }
+func (c *cronCaller) WithAttrs([]slog.Attr) slog.Handler           { return c }
+func (c *cronCaller) WithGroup(string) slog.Handler                { return c }
+
+func (c *cronCaller) Handle(_ context.Context, record slog.Record) error {
+	r := CronReport{Life: c.life.Name, At: c.now(), IsSkip: record.Message == "runs skipped"}
+	for attr := range record.Attrs {
+		if attr.Key == "planned" || attr.Key == "first" {
+			r.First = attr.Value.Time().Sub(c.start)
+		}
+		if attr.Key == "planned" || attr.Key == "last" {
+			r.Last = attr.Value.Time().Sub(c.start)
+		}
+	}
+	if (r.IsSkip || record.Message == "run failed") && !c.hasCrashed() {
+		c.note(func() { c.job.Reports = append(c.job.Reports, r) })
+	}
+	return nil
+}
