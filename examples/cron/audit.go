@@ -3,67 +3,61 @@ package main
 import (
 	"fmt"
 	"io"
+	"slices"
 	"time"
 )
 
-// An audit counts who wrote the report for each planned time.
-type audit struct {
-	ran  map[int64][]int // by tick: workers
-	open map[int]int64   // by worker: the tick of which it has not said what became
+// The messages of the job, and of election.Cron.
+const (
+	msgRan     = "report written"
+	msgFailed  = "run failed"
+	msgSkipped = "runs skipped"
+)
+
+// A report is a record of a worker's log.
+type report struct {
+	Msg, Err             string
+	Planned, First, Last time.Time
+	Leader               int   // of the cluster, as the worker believes
+	Worker               int   `json:"-"`
+	Fatal                error `json:"-"` // the worker has exited, or its log is unreadable
 }
 
-func newAudit() *audit { return &audit{ran: make(map[int64][]int), open: make(map[int]int64)} }
-
-func (a *audit) hear(r report) {
-	switch {
-	case r.Asked:
-		a.open[r.Worker] = r.Tick
-	case r.Denied:
-		delete(a.open, r.Worker)
-	case r.Ran:
-		delete(a.open, r.Worker)
-		a.ran[r.Tick] = append(a.ran[r.Tick], r.Worker)
-	}
+func (r report) admitsMiss(planned time.Time) bool {
+	return r.Msg == msgFailed && r.Planned.Equal(planned) || r.Msg == msgSkipped && !planned.Before(r.First) && !planned.After(r.Last)
 }
 
-// print writes the count of so many planned times, and reports whether each had one
-// run. One that nobody ran is as promised if a worker died after it asked for it.
-func (a *audit) print(w io.Writer, first int64, ticks int) bool {
-	asked := make(map[int64]int)
-	for worker, tick := range a.open {
-		asked[tick] = worker
-	}
-	var once, twice, died, missed, runs int
-	share := [workers]int{}
-	for tick, ran := range a.ran {
-		if runs += len(ran); len(ran) > 1 {
-			twice++
-			fmt.Fprintf(w, "        TWICE: the report for %s was written by workers %v\n", clockTime(time.Unix(tick, 0)), ran)
-		}
-		for _, worker := range ran {
-			share[worker-1]++
+// audit prints what became of so many planned times. It reports whether none ran twice, or was missed without a report.
+func audit(w io.Writer, reports []report, first int64, ticks int) bool {
+	var once, twice, reported, missed int
+	ran, share := make(map[int64][]int), [workers]int{}
+	for _, r := range reports {
+		if tick := r.Planned.Unix(); r.Msg == msgRan {
+			share[r.Worker-1]++
+			if ran[tick] = append(ran[tick], r.Worker); len(ran[tick]) == 2 {
+				twice++
+				fmt.Fprintf(w, "        TWICE: the report for %s was written by workers %v\n", clockTime(r.Planned), ran[tick])
+			}
 		}
 	}
 	for tick := first; tick < first+int64(ticks); tick++ {
-		switch n := len(a.ran[tick]); {
+		switch n, planned := len(ran[tick]), time.Unix(tick, 0); {
 		case n == 1:
 			once++
-		case n == 0 && asked[tick] != 0:
-			died++
-			fmt.Fprintf(w, "        worker %d died between claiming %s and running it: at most once\n", asked[tick], clockTime(time.Unix(tick, 0)))
+		case n == 0 && slices.ContainsFunc(reports, func(r report) bool { return r.admitsMiss(planned) }):
+			reported++
 		case n == 0:
 			missed++
-			fmt.Fprintf(w, "        MISSED: nobody wrote the report for %s\n", clockTime(time.Unix(tick, 0)))
+			fmt.Fprintf(w, "        MISSED: nobody wrote the report for %s\n", clockTime(planned))
 		}
 	}
 	fmt.Fprintf(w, "\nCount of the planned times from %s on\n", clockTime(time.Unix(first, 0)))
-	fmt.Fprintf(w, "  planned        %3d\n  run once       %3d\n  run twice      %3d\n  died with one  %3d\n  missed         %3d\n", ticks, once, twice, died, missed)
-	fmt.Fprintf(w, "  by worker      %v, %d in all with those before and after\n\n", share, runs)
-	if twice+missed > 0 || died > 1 || once == 0 {
+	fmt.Fprintf(w, "  planned        %3d\n  run once       %3d\n  run twice      %3d\n  logged as lost %3d\n  missed         %3d\n", ticks, once, twice, reported, missed)
+	fmt.Fprintf(w, "  by worker      %v, with those before and after\n\n", share)
+	if twice+missed > 0 || once == 0 {
 		fmt.Fprintln(w, "The count FAILS.")
 		return false
 	}
-	fmt.Fprintln(w, "The count HOLDS: one run for each planned time, with clocks that are four seconds apart, a job\n"+
-		"of a millisecond, and the death of the leader.")
+	fmt.Fprintln(w, "The count HOLDS: through the death of the leader, each planned time had one run, or the log says why not.")
 	return true
 }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 )
 
 // TestMain has the test binary act as a worker, so that a run can start itself.
@@ -42,7 +43,7 @@ func TestOneRunEach(t *testing.T) {
 func TestAudit(t *testing.T) {
 	ran := func(tick int64, workers ...int) (reports []report) {
 		for _, w := range workers {
-			reports = append(reports, report{Worker: w, Tick: tick, Asked: true}, report{Worker: w, Tick: tick, Ran: true})
+			reports = append(reports, report{Worker: w, Msg: msgRan, Planned: time.Unix(tick, 0)})
 		}
 		return reports
 	}
@@ -51,20 +52,18 @@ func TestAudit(t *testing.T) {
 		holds   bool
 		want    string
 	}{
-		"one each":     {append(ran(10, 1), ran(11, 2)...), true, "run once         2"},
-		"twice":        {append(ran(10, 1), ran(11, 2, 3)...), false, "TWICE: the report for 00:00:11.0 was written by workers [2 3]"},
-		"twice before": {append(ran(9, 1, 2), append(ran(10, 1), ran(11, 2)...)...), false, "TWICE"},
-		"missed":       {ran(10, 1), false, "MISSED: nobody wrote the report for 00:00:11.0"},
-		"died":         {append(ran(10, 1), report{Worker: 1, Tick: 11, Asked: true}), true, "worker 1 died between"},
-		"denied":       {append(ran(10, 1), report{Worker: 2, Tick: 11, Asked: true}, report{Worker: 2, Tick: 11, Denied: true}), false, "MISSED"},
-		"nothing":      {nil, false, "FAILS"},
+		"one each":        {append(ran(10, 1), ran(11, 2)...), true, "run once         2"},
+		"twice":           {append(ran(10, 1), ran(11, 2, 3)...), false, "TWICE: the report for 00:00:11.0 was written by workers [2 3]"},
+		"twice before":    {append(ran(9, 1, 2), append(ran(10, 1), ran(11, 2)...)...), false, "TWICE"},
+		"missed":          {ran(10, 1), false, "MISSED: nobody wrote the report for 00:00:11.0"},
+		"failed":          {append(ran(10, 1), report{Msg: msgFailed, Planned: time.Unix(11, 0)}), true, "logged as lost   1"},
+		"skipped":         {append(ran(10, 1), report{Msg: msgSkipped, First: time.Unix(11, 0), Last: time.Unix(12, 0)}), true, "logged as lost   1"},
+		"another skipped": {append(ran(10, 1), report{Msg: msgSkipped, First: time.Unix(12, 0), Last: time.Unix(12, 0)}), false, "MISSED"},
+		"nothing":         {nil, false, "FAILS"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, out := newAudit(), &strings.Builder{}
-			for _, r := range c.reports {
-				a.hear(r)
-			}
-			if holds := a.print(out, 10, 2); holds != c.holds || !strings.Contains(out.String(), c.want) {
+			out := &strings.Builder{}
+			if holds := audit(out, c.reports, 10, 2); holds != c.holds || !strings.Contains(out.String(), c.want) {
 				t.Errorf("%v\n%s", holds, out)
 			}
 		})

@@ -1,17 +1,16 @@
-// Command cron has five processes write a nightly report, "every second", each by a
-// clock of its own that is up to two seconds wrong, and kills the one that leads the
-// cluster on the way. It ends with a count, and with status 0 only if every planned
-// time had one run.
+// Command cron has five processes write a report every second, and kills the one that leads the cluster on the way. It
+// ends with a count, and with status 0 only if every planned time had one run, or was logged as lost.
 //
 //	go run ./examples/cron
-//	go run ./examples/cron -unclaimed    the same without asking the cluster
+//	go run ./examples/cron -unclaimed    the same with a separate job in each process
 //
-// Where to read: worker.go is what an application does with the library, which is
-// one call, ClaimTime. This file starts the workers, and audit.go counts.
+// Where to read: worker.go is what an application does with the library, which is one call, election.Cron. This file
+// starts the workers, and audit.go counts.
 package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -39,9 +38,6 @@ const (
 	workerEnv = "QUORUMLOCK_CRON_WORKER"
 )
 
-// skews are by how much the workers' clocks are wrong.
-var skews = [workers]time.Duration{2 * time.Second, 900 * time.Millisecond, 0, -700 * time.Millisecond, -2 * time.Second}
-
 func main() {
 	if os.Getenv(workerEnv) != "" {
 		os.Exit(workerMain())
@@ -52,7 +48,7 @@ func main() {
 func run(args []string, stdout, stderr io.Writer) int {
 	flags := flag.NewFlagSet("cron", flag.ContinueOnError)
 	flags.SetOutput(stderr)
-	unclaimed := flags.Bool("unclaimed", false, "run the report without asking the cluster, to see what that is for; the count then fails")
+	unclaimed := flags.Bool("unclaimed", false, "run the report in each process, as a local scheduler would; the count then fails")
 	ticks := flags.Int("ticks", 12, "how `many` planned times to count")
 	switch err := flags.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
@@ -73,12 +69,12 @@ func run(args []string, stdout, stderr io.Writer) int {
 		return exitFailed
 	}
 	defer os.RemoveAll(dir)
-	d := &director{dir: dir, ticks: *ticks, claim: !*unclaimed, out: stdout, began: time.Now(), audit: newAudit()}
+	d := &director{dir: dir, ticks: *ticks, claim: !*unclaimed, out: stdout, began: time.Now()}
 	if err := d.run(ctx); err != nil {
 		fmt.Fprintln(stderr, "cron:", err)
 		return exitFailed
 	}
-	if !d.audit.print(stdout, d.first, d.ticks) {
+	if !audit(stdout, d.heard, d.first, d.ticks) {
 		return exitFailed
 	}
 	return exitOK
@@ -94,11 +90,11 @@ type director struct {
 
 	crew    [workers]*subprocess.Process
 	reports chan report
-	first   int64 // the first tick of the worker whose clock is ahead; 0 before
+	first   int64 // the first tick that ran; 0 before
 	last    int64
 	leader  int
 	killed  int // 0 for nobody yet
-	audit   *audit
+	heard   []report
 }
 
 func (d *director) tell(format string, args ...any) {
@@ -120,26 +116,12 @@ func (d *director) run(ctx context.Context) error {
 			}
 			close(d.reports)
 		}()
-		for range d.reports {
+		for r := range d.reports {
+			d.heard = append(d.heard, r)
 		}
 	}()
 	for i := range workers {
 		if err := d.start(i, members); err != nil {
-			return err
-		}
-	}
-	for ready := 0; ready < workers; {
-		r, err := d.next(ctx)
-		if err != nil {
-			return err
-		}
-		if r.Ready {
-			ready++
-		}
-	}
-	d.tell("five workers are ready; their clocks are wrong by %v", skews)
-	for _, p := range d.crew { // the one whose clock is ahead is first
-		if _, err := io.WriteString(p.Stdin, "go\n"); err != nil {
 			return err
 		}
 	}
@@ -154,13 +136,12 @@ func (d *director) listen(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		d.audit.hear(r)
-		if r.Ran {
-			d.leader, d.last = r.Leader, max(d.last, r.Tick)
-			d.tell("worker %d writes the report for %s; its clock shows %s", r.Worker, clockTime(time.Unix(r.Tick, 0)), clockTime(r.Shown))
-			if r.Worker == 1 && d.first == 0 {
-				d.first = r.Tick
-			}
+		switch d.heard = append(d.heard, r); r.Msg {
+		case msgRan:
+			d.leader, d.first, d.last = r.Leader, cmp.Or(d.first, r.Planned.Unix()), max(d.last, r.Planned.Unix())
+			d.tell("worker %d writes the report for %s", r.Worker, clockTime(r.Planned))
+		case msgFailed, msgSkipped:
+			d.tell("worker %d logs %q for %s: %s", r.Worker, r.Msg, clockTime(cmp.Or(r.Planned, r.Last)), r.Err)
 		}
 		if d.killed == 0 && d.leader != 0 && d.first != 0 && d.last >= d.first+int64(d.ticks)/3 {
 			d.killed = d.leader
@@ -177,8 +158,8 @@ func (d *director) listen(ctx context.Context) error {
 func (d *director) next(ctx context.Context) (report, error) {
 	select {
 	case r := <-d.reports:
-		if r.Failed != "" && r.Worker != d.killed {
-			return r, fmt.Errorf("worker %d: %s", r.Worker, r.Failed)
+		if r.Fatal != nil && r.Worker != d.killed {
+			return r, fmt.Errorf("worker %d: %w", r.Worker, r.Fatal)
 		}
 		return r, nil
 	case <-ctx.Done():
@@ -189,7 +170,11 @@ func (d *director) next(ctx context.Context) (report, error) {
 // start starts this program once more, as a worker. It ends when its standard input
 // does.
 func (d *director) start(i int, members map[uint64]string) error {
-	cfg, err := json.Marshal(config{ID: uint64(i + 1), Members: members, Dir: filepath.Join(d.dir, fmt.Sprint(i+1)), Skew: skews[i], Claim: d.claim})
+	job := "report"
+	if !d.claim {
+		job += fmt.Sprint("/", i)
+	}
+	cfg, err := json.Marshal(config{ID: uint64(i + 1), Members: members, Dir: filepath.Join(d.dir, fmt.Sprint(i+1)), Job: job})
 	if err != nil {
 		return err
 	}
@@ -199,15 +184,13 @@ func (d *director) start(i int, members map[uint64]string) error {
 		ReadStdout: func(stdout io.Reader) {
 			for lines := bufio.NewScanner(stdout); lines.Scan(); {
 				r := report{Worker: i + 1}
-				if err := json.Unmarshal(lines.Bytes(), &r); err != nil {
-					r.Failed = err.Error()
-				}
+				r.Fatal = json.Unmarshal(lines.Bytes(), &r)
 				d.reports <- r
 			}
 		},
 		OnExit: func(err error) {
 			if err != nil {
-				d.reports <- report{Worker: i + 1, Failed: err.Error()}
+				d.reports <- report{Worker: i + 1, Fatal: err}
 			}
 		},
 	})

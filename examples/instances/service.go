@@ -58,19 +58,10 @@ func (in *instance) export(ctx context.Context, node *quorumlock.Node) error {
 
 // bill is a cron job: every instance comes to each planned time, and at most one runs it.
 func (in *instance) bill(ctx context.Context, node *quorumlock.Node) error {
-	for {
-		planned := time.Now().Truncate(time.Second).Add(time.Second)
-		if !sleep(ctx, time.Until(planned)) {
-			return ctx.Err()
-		}
-		mine, err := node.ClaimTime(ctx, "billing", planned)
-		if err != nil && ctx.Err() == nil {
-			in.log.Warn("a run could not be claimed", "planned", planned, "error", err)
-		}
-		if mine {
-			in.tell(report{Ran: planned})
-		}
-	}
+	return election.Cron(ctx, node, "billing", election.Every(time.Second), func(_ context.Context, planned time.Time, _ fencing.Token) error {
+		in.tell(report{Ran: planned})
+		return nil
+	}, election.Logger(in.log))
 }
 
 // keepInbox holds a lock that no other instance wants, and takes it again if it is lost.

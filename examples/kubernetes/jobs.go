@@ -28,6 +28,7 @@ func export(ctx context.Context, node *quorumlock.Node) error {
 
 // report is a scheduled job: every pod has the schedule, and at most one of them gets each run.
 //
+// Most jobs should use election.Cron, which makes up only the latest missed run. This one makes up all of the last 20 s.
 // A claim rules out all earlier runs. So each pod claims them in order, and begins with those that a restart may have missed.
 func report(ctx context.Context, node *quorumlock.Node) error {
 	const period, maxDelay = time.Second, 20 * time.Second

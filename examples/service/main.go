@@ -156,17 +156,8 @@ func (s *service) export(ctx context.Context, term *election.Term) error {
 
 // remind does something each minute, on one of the processes.
 func (s *service) remind(ctx context.Context) error {
-	for {
-		planned := time.Now().Truncate(time.Minute).Add(time.Minute)
-		select {
-		case <-time.After(time.Until(planned)):
-		case <-ctx.Done():
-			return nil
-		}
-		if mine, err := s.node.ClaimTime(ctx, "reminders", planned); err != nil && ctx.Err() == nil {
-			slog.Warn("no reminders", "planned", planned, "err", err)
-		} else if mine {
-			slog.Info("sending reminders", "planned", planned)
-		}
-	}
+	return election.Cron(ctx, s.node, "reminders", election.Every(time.Minute), func(_ context.Context, planned time.Time, _ fencing.Token) error {
+		slog.Info("sending reminders", "planned", planned)
+		return nil
+	})
 }
