@@ -91,13 +91,11 @@
 // # Jobs that run once
 //
 // A lock does not make a scheduled job run once: a short job releases the lock before a slower clock reaches the
-// planned time. [Node.ClaimTime] returns true to one caller in the cluster for each job and planned time:
+// planned time. Package election runs a job in one process for each planned time, and reports the runs that are missed:
 //
-//	planned := time.Now().Truncate(24 * time.Hour) // today's run: midnight, UTC
-//	claimed, err := node.ClaimTime(ctx, "nightly report", planned)
-//	if err == nil && claimed {
-//		err = report(ctx)
-//	}
+//	err := election.Cron(ctx, node, "nightly report", election.Every(24*time.Hour), report)
+//
+// A program that has its own scheduler calls [Node.ClaimTime] before each run.
 //
 // # Clients
 //

@@ -34,22 +34,21 @@ func singleton(ctx context.Context, node *quorumlock.Node, mux *http.ServeMux, e
 	return err
 }
 
-func every(ctx context.Context, node *quorumlock.Node, interval time.Duration, report func(context.Context) error) error {
-	for {
-		planned := time.Now().Truncate(interval).Add(interval) // for 24 hours, the next midnight in UTC
-		select {
-		case <-time.After(time.Until(planned)):
-		case <-ctx.Done():
+func every(ctx context.Context, node *quorumlock.Node, interval time.Duration, report func(context.Context, time.Time, fencing.Token) error) error {
+	err := election.Cron(ctx, node, "report", election.Every(interval), func(ctx context.Context, planned time.Time, token fencing.Token) error {
+		return report(ctx, planned, token) // ctx ends if the job's lock is lost, or the process stops
+	})
+	return err
+}
+
+func payouts(ctx context.Context, node *quorumlock.Node, schedule election.Schedule, firstPayout time.Time, pay func(ctx context.Context, key string) error) error {
+	err := election.Cron(ctx, node, "payout", schedule, func(ctx context.Context, planned time.Time, _ fencing.Token) error {
+		if planned.Before(firstPayout) {
 			return nil
 		}
-		mine, err := node.ClaimTime(ctx, "report", planned)
-		if mine {
-			err = report(ctx)
-		}
-		if err != nil {
-			slog.Error("report failed", "planned", planned, "err", err) // returning it would end the service
-		}
-	}
+		return pay(ctx, fencing.IdempotencyKey("payout", planned.Format(time.RFC3339))) // the same key in each attempt
+	}, election.AtLeastOnce())
+	return err
 }
 
 // serveOnAll runs a job under app.Serve on each of three replicas, in the caller's bubble. stop ends the processes, and
@@ -124,12 +123,27 @@ func TestFailingCronJobRunsOncePerPlannedTime(t *testing.T) {
 		const interval = 2 * time.Second
 		var runs atomic.Int32
 		defer serveOnAll(t, func(ctx context.Context, node *quorumlock.Node) error {
-			return every(ctx, node, interval, func(context.Context) error {
+			return every(ctx, node, interval, func(context.Context, time.Time, fencing.Token) error {
 				runs.Add(1)
 				return errors.New("the database is down")
 			})
 		})()
 		<-time.After(time.Until(time.Now().Truncate(interval).Add(4*interval + interval/2)))
 		require.EqualValues(t, 4, runs.Load())
+	})
+}
+
+func TestPayoutIsRepeatedWithTheSameKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		schedule, keys := election.Every(5*time.Second), make(chan string, 100)
+		first := schedule.Next(time.Now())
+		defer serveOnAll(t, func(ctx context.Context, node *quorumlock.Node) error {
+			return payouts(ctx, node, schedule, first, func(_ context.Context, key string) error {
+				keys <- key
+				return errors.New("the response was lost")
+			})
+		})()
+		want := fencing.IdempotencyKey("payout", first.UTC().Format(time.RFC3339))
+		require.Equal(t, []string{want, want}, []string{<-keys, <-keys})
 	})
 }
