@@ -40,7 +40,7 @@ func TestElectionCronAcrossDaylightSaving(t *testing.T) {
 				require.NoError(t, err)
 				<-time.After(time.Until(c.day))
 				node := locktest.New(t, locktest.Config{Replicas: 1, Options: func(o *quorumlock.Options) {
-					o.ElectionTimeout, o.SessionTTL = time.Minute, time.Hour
+					o.ElectionTimeout, o.SessionTTL = 10*time.Second, time.Hour
 				}}).Node(1)
 				var runs []string
 				for _, minutes := range [][2]time.Duration{{10, 45}, {100, 185}} {
