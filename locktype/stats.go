@@ -59,7 +59,7 @@ type Stats struct {
 	Busiest []NameCount
 
 	// Jobs has the jobs for which this process is running election.Cron, by name. It also has those of which
-	// Node.ClaimTime has skipped a run here. Beyond 1,000 jobs, the latter share the empty name.
+	// Node.ClaimTime or an adapter has skipped a run here. Beyond 1,000 jobs, the latter share the empty name.
 	Jobs map[string]JobStats
 	// Elections has the elections for which this process is running election.Run, by name. Like Jobs, it counts before Since too.
 	Elections map[string]ElectionStats

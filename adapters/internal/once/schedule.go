@@ -3,6 +3,8 @@ package once
 import (
 	"sync"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 )
 
 // A Schedule yields the planned times of a job. Next returns the first one after t, or the zero time if there is none.
@@ -16,7 +18,7 @@ type Schedule interface {
 type Every time.Duration
 
 // Next returns the first multiple after t.
-func (e Every) Next(t time.Time) time.Time { return Floor(t, time.Duration(e)).Add(time.Duration(e)) }
+func (e Every) Next(t time.Time) time.Time { return cron.Every(e).Next(t) }
 
 // OnClock is Every for a scheduler that reads only the real clock.
 type OnClock struct {
@@ -37,13 +39,7 @@ func (s OnClock) Next(t time.Time) time.Time {
 }
 
 // Floor returns the last multiple of d since 1970 that is not after t.
-func Floor(t time.Time, d time.Duration) time.Time {
-	rest := t.UnixNano() % int64(d)
-	if rest < 0 {
-		rest += int64(d)
-	}
-	return time.Unix(0, t.UnixNano()-rest).In(t.Location())
-}
+func Floor(t time.Time, d time.Duration) time.Time { return Every(d).Next(t).Add(-d) }
 
 // A Diary is an iterator over a schedule: it returns each planned time once, when the time is due. The times come from
 // the schedule, and the clock only decides which have passed, so replicas with skewed clocks get the same times. It is
