@@ -99,7 +99,7 @@ func (n *Node) Clients(ctx context.Context) ([]ClientInfo, error) {
 // linearizable, and returns the errors of [Node.Describe].
 func (n *Node) Jobs(ctx context.Context, prefix string) ([]JobInfo, error) {
 	registers, err := n.impl().Reader().Jobs(ctx, prefix)
-	return cron.FoldMarks(registers), err
+	return cron.FoldMarks(registers, prefix), err
 }
 
 // Slots returns the slots of the fast tier, in order. A slot is a partition of the fast names. ([Hold.Slots] is

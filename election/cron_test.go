@@ -266,9 +266,9 @@ func TestCronWithAChangedSchedule(t *testing.T) {
 		schedule election.Schedule
 		want     []int
 	}{
-		"moved":      {moved, []int{60, 140, 200}},
+		"moved":      {moved, []int{60, 120, 140, 200}},
 		"more often": {election.Every(20 * time.Second), []int{60, 120, 140, 200}},
-		"less often": {election.Every(100 * time.Second), []int{60, 200}},
+		"less often": {election.Every(100 * time.Second), []int{60, 120, 200}},
 	} {
 		for _, opt := range []election.Option{nil, election.AtLeastOnce()} {
 			t.Run(name, func(t *testing.T) {
@@ -276,17 +276,17 @@ func TestCronWithAChangedSchedule(t *testing.T) {
 					stopOld := j.start(eachMinute, nil, nodes[0])
 					advanceTo(110)
 					stop := j.start(c.schedule, opt, nodes[1:]...)
-					advanceTo(115)
+					advanceTo(125)
 					stopOld()
 					advanceTo(150)
-					assert.Zero(t, totals(nodes...))
+					assert.Equal(t, quorumlock.JobStats{Skips: 1}, totals(nodes...), "the earlier schedule may have planned it too")
 					stop()
 
 					advanceTo(210)
 					defer j.start(c.schedule, opt, nodes...)()
 					advanceTo(215)
 					require.Equal(t, c.want, j.planned())
-					require.Equal(t, 1, strings.Count(j.logged(), "schedule has changed"))
+					require.Equal(t, 1, strings.Count(j.logged(), "job's schedule has changed"))
 				})
 			})
 		}

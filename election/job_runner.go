@@ -31,18 +31,19 @@ type jobRunner struct {
 	log     *slog.Logger
 	planner cron.Planner
 
-	lastFailure int64 // the last run that this process has reported as failed
+	began       time.Duration // by the lease clock
+	lastFailure int64         // the last run that this process has reported as failed
 }
 
 // loop takes the job's lock whenever something is to do. So it also queues behind another process's run, and learns of its end.
 func (r *jobRunner) loop(ctx context.Context) error {
-	schedule, began := r.planner.Schedule, r.env.LeaseClock()
+	schedule := r.planner.Schedule
+	r.began = r.env.LeaseClock()
 	due := cron.Time(schedule.Next(r.now()))
 	r.updateStats(func(s *quorumlock.JobStats) { s.Due = due })
 	if err := impl(r.node).AwaitClockLead(ctx); err != nil {
 		return err
 	}
-	r.planner.Start = r.now() - (r.env.LeaseClock() - began).Milliseconds()
 	for {
 		var next int64
 		err := r.retry(ctx, func() error {
@@ -73,16 +74,22 @@ func (r *jobRunner) now() int64 {
 // plan reads the job's record, which writes no log entry.
 func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
 	n := impl(r.node)
+	mayBeRestored := !n.KnowsRestoredJobs()
 	registers, err := n.Reader().Jobs(ctx, r.name)
 	if err != nil {
 		return cron.Plan{}, err
 	}
-	record, now := cron.RecordOf(r.name, registers), r.now()
-	if missed, isBlocked := r.planner.Blocked(&record, now, now-min(n.ClockLead(), 0).Milliseconds()); isBlocked {
-		r.reportMissed(missed, &quorumlock.TickError{Job: r.name, Planned: cron.Time(missed.Last), Now: cron.Time(now), Last: record.Latest()})
+	now := r.now()
+	if start := now - (r.env.LeaseClock() - r.began).Milliseconds(); cron.Time(start).Sub(cron.Time(r.planner.Start)).Abs() > clockCheckInterval {
+		r.planner.Start = start // at first, and after the clock was set
+	}
+	record := cron.RecordOf(r.name, registers, now-min(n.ClockLead(), 0).Milliseconds())
+	record.MayBeRestored = mayBeRestored || !n.KnowsRestoredJobs() // the read may have waited for another cluster
+	if missed, isBlocked := r.planner.Blocked(&record, now); isBlocked {
+		r.reportMiss(cron.Miss{Runs: missed, Cause: &quorumlock.TickError{Job: r.name, Planned: cron.Time(missed.Last), Now: cron.Time(now), Last: record.Latest()}})
 		return cron.Plan{}, r.planner.Schedule.Err()
 	}
-	r.reportMissed(r.planner.Unrecorded(&record), cron.ErrUncertain)
+	r.reportMiss(r.planner.Unrecorded(&record))
 	from, _ := n.ClaimsFrom()
 	plan, due := r.planner.Plan(&record, now, max(from.UnixMilli(), 0))
 	r.updateStats(func(s *quorumlock.JobStats) {
@@ -137,7 +144,8 @@ func (r *jobRunner) prepare(ctx context.Context) (cron.Plan, error) {
 	if plan.Abandoned != 0 && plan.Abandoned != r.lastFailure {
 		r.reportFailure(plan.Abandoned, errAbandoned)
 	}
-	r.reportMissed(plan.Missed, plan.Cause)
+	r.reportMiss(plan.Unexpected)
+	r.reportMiss(plan.Missed)
 	switch {
 	case plan.Adopted != 0:
 		err = r.raise(ctx, cron.SucceededMark, plan.Adopted)
@@ -148,7 +156,7 @@ func (r *jobRunner) prepare(ctx context.Context) (cron.Plan, error) {
 		return plan, err
 	}
 	if plan.IsChanged {
-		r.log.Warn("the job's schedule has changed, or differs between processes: its earlier times are not made up")
+		r.log.Warn("the job's schedule has changed, or differs between processes")
 	}
 	if err := r.raise(ctx, cron.ScheduleMark, plan.Registration.Tick()); err != nil {
 		return plan, err
@@ -172,7 +180,7 @@ func (r *jobRunner) claim(ctx context.Context, hold *quorumlock.Hold, plan *cron
 	won, _, err = impl(r.node).ClaimRun(detached, r.name, cron.Time(plan.Claim))
 	if errors.Is(err, node.ErrSkipped) {
 		if plan.Run != 0 { // the cluster was replaced after the plan
-			r.reportMissed(cron.Runs{First: plan.Run, Last: plan.Run, Count: 1}, err)
+			r.reportMiss(cron.Miss{Runs: cron.Runs{First: plan.Run, Last: plan.Run, Count: 1}, Cause: err})
 		}
 		return false, nil
 	}
@@ -218,13 +226,13 @@ func (r *jobRunner) reportFailure(planned int64, err error) {
 	r.updateStats(func(s *quorumlock.JobStats) { s.Failures++ })
 }
 
-func (r *jobRunner) reportMissed(runs cron.Runs, cause error) {
-	if runs.Count == 0 {
+func (r *jobRunner) reportMiss(m cron.Miss) {
+	if m.Count == 0 {
 		return
 	}
-	r.planner.Settle(runs.Last)
-	r.log.Warn("runs skipped", "runs", runs.Count, "first", cron.Time(runs.First), "last", cron.Time(runs.Last), "err", cause)
-	r.updateStats(func(s *quorumlock.JobStats) { s.Skips += runs.Count })
+	r.planner.Settle(m.Last)
+	r.log.Warn("runs skipped", "runs", m.Count, "first", cron.Time(m.First), "last", cron.Time(m.Last), "err", m.Cause)
+	r.updateStats(func(s *quorumlock.JobStats) { s.Skips += m.Count })
 }
 
 func (r *jobRunner) updateStats(update func(*quorumlock.JobStats)) {

@@ -58,3 +58,22 @@ func TestElectionCronAcrossDaylightSaving(t *testing.T) {
 		})
 	}
 }
+
+// robfig plans a run on the wrong day where daylight saving removes midnight, and goes backward in Chatham's repeated hour.
+func TestElectionCronAcceptsOddTimeZones(t *testing.T) {
+	for spec, start := range map[string]time.Time{
+		"CRON_TZ=America/Santiago 0 4 * * 6": time.Date(2027, 8, 20, 0, 0, 0, 0, time.UTC),
+		"CRON_TZ=Pacific/Chatham 0 3 * * *":  time.Date(2027, 4, 3, 14, 5, 0, 0, time.UTC),
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			schedule, err := cron.ParseStandard(spec)
+			require.NoError(t, err)
+			<-time.After(time.Until(start))
+			node := locktest.New(t, locktest.Config{Replicas: 1}).Node(1)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			err = election.Cron(ctx, node, "report", schedule, func(context.Context, time.Time, fencing.Token) error { return nil })
+			require.ErrorIs(t, err, context.DeadlineExceeded, spec)
+		})
+	}
+}

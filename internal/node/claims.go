@@ -119,6 +119,13 @@ func (n *Node) ClaimsFrom() (from time.Time, applies bool) {
 	return from, !from.IsZero()
 }
 
+// KnowsRestoredJobs reports whether reads set JobInfo.Restored. A client depends on its replica for that, and no release
+// below feature level 11 does.
+func (n *Node) KnowsRestoredJobs() bool {
+	_, isReplica := n.role.(*Replica)
+	return isReplica || n.manager.Groups()[0].FeatureLevel() >= 11
+}
+
 // ForgetJob deletes the register of a job, and then the marks of election.Cron.
 func (n *Node) ForgetJob(ctx context.Context, job string) error {
 	forget := func(name string) error {

@@ -31,11 +31,13 @@ func (e Every) On(clock func() time.Time) OnClock { return OnClock{time.Duration
 
 // Next returns the first such time after t.
 func (s OnClock) Next(t time.Time) time.Time {
-	var lead time.Duration
-	if s.clock != nil {
-		lead = time.Until(s.clock().Round(0))
+	if s.clock == nil {
+		return Every(s.Delay).Next(t)
 	}
-	return Every(s.Delay).Next(t.Add(lead)).Add(-lead)
+	shown := s.clock().Round(0)
+	lead := time.Until(shown)
+	// A clock that stands at a multiple would otherwise be about to reach it, again and again.
+	return Every(s.Delay).Next(t.Add(max(lead, shown.Sub(t)))).Add(-lead)
 }
 
 // Floor returns the last multiple of d since 1970 that is not after t.

@@ -184,7 +184,8 @@ func (ls *State) JobWarnings() (warnings []string) {
 		g.Machine.View(func(state lockfsm.View) {
 			for j := range state.Jobs() {
 				ahead := machine.JobInfo(j, ls.ClaimsFrom).Ahead(now)
-				if _, mark := cron.CutMark(j.Name); ahead <= limits.MaxTickAhead || mark != "" {
+				name, mark := cron.CutMark(j.Name)
+				if ahead <= limits.MaxTickAhead || mark != "" && state.Job(name) != nil {
 					continue
 				}
 				if len(warnings) == maxWarnings {
@@ -194,7 +195,7 @@ func (ls *State) JobWarnings() (warnings []string) {
 				warnings = append(warnings, fmt.Sprintf("job %q: its last run has tick %d and was claimed by %s. As a Unix timestamp, that tick reads as %s, "+
 					"which is %v ahead of the clock. "+
 					"No run can be claimed until then: correct the clocks, then delete the job's record (Admin.ForgetJob, quorumlock jobs forget)",
-					j.Name, j.Tick, errs.ProcessName(j.By.Replica), now.Add(ahead).UTC().Format(time.RFC3339), ahead.Round(time.Second)))
+					name, j.Tick, errs.ProcessName(j.By.Replica), now.Add(ahead).UTC().Format(time.RFC3339), ahead.Round(time.Second)))
 			}
 		})
 	}

@@ -3,8 +3,6 @@ package cron
 import (
 	"errors"
 	"time"
-
-	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 )
 
 const (
@@ -13,27 +11,35 @@ const (
 	onTime = 2000
 	// maxBackoff is the longest delay of a retry, in units of Schedule.Unit.
 	maxBackoff = 64
-	maxAhead   = int64(limits.MaxTickAhead / time.Millisecond)
+	// youngCluster is for how long after a founding a job without a record may be an old one, whose process was slow to start.
+	youngCluster = 10 * 60 * 1000
 )
 
 // A Plan is what the holder of a job's lock must do, in the order of the fields.
 type Plan struct {
 	Adopted      int64        // mark this run as succeeded: it was claimed before the job used election.Cron
 	Abandoned    int64        // report this run, and mark it as failed: it was claimed, and has no outcome
-	Missed       Runs         // report these, and call Planner.Settle
+	Unexpected   Miss         // report this, and call Planner.Settle: the record does not say whether anybody planned it
+	Missed       Miss         // likewise
 	Registration Registration // store this, unless it is zero
 	Backoff      time.Duration
 	Claim        int64
 	Run          int64
 
-	Cause     error // of Missed
-	IsChanged bool  // Registration replaces that of another schedule
+	IsChanged bool // Registration replaces that of another schedule
+}
+
+// A Miss is a number of runs that will not be made up. It is zero if there are none.
+type Miss struct {
+	Runs
+	Cause error
 }
 
 // The causes of missed runs.
 var (
 	errReplaced  = errors.New("a later run is due, after an outage or a long run")
-	ErrUncertain = errors.New("this cluster cannot know whether an earlier one ran them, which is also so in a first deployment")
+	errChanged   = errors.New("the schedule has changed since then, and the earlier one may not have planned them")
+	errUncertain = errors.New("this cluster cannot know whether an earlier one ran them, which is also so in a first deployment")
 )
 
 // A Planner is one process's knowledge of a job. It outlasts a cluster that loses its record.
@@ -51,24 +57,23 @@ type Planner struct {
 func (p *Planner) Settle(planned int64) { p.settled = max(p.settled, planned) }
 
 // Blocked reports whether a claim far in the future blocks the job, and which runs this process has missed because of it.
-// agreed is the time on which most clocks agree.
-func (p *Planner) Blocked(r *Record, now, agreed int64) (missed Runs, isBlocked bool) {
+func (p *Planner) Blocked(r *Record, now int64) (missed Runs, isBlocked bool) {
 	// This process's own clock may have been ahead.
-	if p.Start = min(p.Start, now); p.settled > agreed+maxAhead {
+	if p.Start = min(p.Start, now); p.settled > r.limit {
 		p.settled, p.succeeded = now, min(p.succeeded, now)
 	}
-	if r.last() <= agreed+maxAhead {
+	if r.last() <= r.limit {
 		return Runs{}, false
 	}
 	return p.Schedule.between(max(p.Start, p.settled), now), true
 }
 
 // Unrecorded returns the runs that only this process can miss: a younger one has registered the job, and claimed a later run.
-func (p *Planner) Unrecorded(r *Record) Runs {
-	if !p.matches(r.Registration) {
-		return Runs{}
+func (p *Planner) Unrecorded(r *Record) Miss {
+	if !p.matches(r.Registration) || r.isRegisteredAhead() {
+		return Miss{}
 	}
-	return p.Schedule.between(max(p.Start, p.settled), min(r.Registration.Since, r.last()-1))
+	return p.miss(max(p.Start, p.settled), min(r.Registration.Since, r.last()-1), errUncertain)
 }
 
 // Plan returns what is to do for a job that is not blocked, and JobStats.Due. Unless r was read under the job's lock, it only
@@ -83,27 +88,32 @@ func (p *Planner) Plan(r *Record, now, claimsFrom int64) (plan Plan, due int64) 
 	succeeded := max(p.succeeded, plan.Adopted)
 
 	matches := p.matches(r.Registration)
+	// In a rollout, the processes with the earlier schedule must not register it again.
+	plan.IsChanged = r.isRegistered() && !matches && p.matching == Registration{}
+	if plan.IsChanged {
+		plan.Unexpected = p.missPrevious(max(r.last(), r.Registration.Since, p.settled), errChanged)
+	}
 	since, isComplete := p.expectedSince(r, matches, now)
 	after := max(r.last(), min(since, p.Start))
 	if p.AtLeastOnce {
 		p.planAtLeastOnce(&plan, r, max(after, succeeded), succeeded, now)
 	} else {
 		if !r.isRegistered() && p.settled == 0 { // all instances may have been down at the last planned time
-			if previous := p.Schedule.latest(after-lookback, after); previous != 0 && previous < claimsFrom {
-				after = previous - 1
+			if previous := p.missPrevious(p.Start-lookback, errUncertain); previous.Count > 0 && previous.Last < claimsFrom {
+				after = previous.Last - 1
+			} else if p.Start < claimsFrom+youngCluster {
+				plan.Unexpected = previous
 			}
 		}
-		p.planAtMostOnce(&plan, max(after, p.settled), now, claimsFrom, func(t int64) bool { return isComplete && t > since })
+		p.planAtMostOnce(&plan, max(after, p.settled), now, claimsFrom, func(t int64) bool { return isComplete && !r.MayBeRestored && t > since })
 	}
 
-	// While two schedules are deployed, each registers only at its start and with a run, or they would never rest.
-	mustRegister := !r.isRegistered() || !matches && (p.matching == Registration{} || plan.Claim != 0)
-	if !isComplete && claimsFrom == 0 && !p.AtLeastOnce {
+	mustRegister := !r.isRegistered() || plan.IsChanged
+	if !isComplete && claimsFrom == 0 && !p.AtLeastOnce && !r.isRegisteredAhead() {
 		since, mustRegister = now, true
 	}
-	if mustRegister {
-		since = max(since, r.Registration.Since+1)
-		plan.Registration, plan.IsChanged = Registration{since, p.Schedule.fingerprint(since)}, r.isRegistered() && !matches
+	if from := max(since, r.Registration.Since+1); mustRegister {
+		plan.Registration = Registration{from, p.Schedule.fingerprint(from)}
 	}
 
 	due = p.Schedule.Next(max(succeeded, since))
@@ -142,10 +152,10 @@ func (p *Planner) unfinished(r *Record) (adopted, abandoned int64) {
 func (p *Planner) expectedSince(r *Record, matches bool, now int64) (since int64, isComplete bool) {
 	since = max(p.Start, p.settled)
 	switch last := r.last(); {
-	case matches:
+	case matches && !r.isRegisteredAhead():
 		return r.Registration.Since, !r.IsRestored
-	case r.isRegistered():
-		return max(since, r.Registration.Since), !r.IsRestored
+	case r.isRegistered() && !r.isRegisteredAhead():
+		return max(p.Start, r.Registration.Since), !r.IsRestored
 	case p.Schedule.plans(last):
 		return last, last == r.Claimed.Tick && !r.Claimed.Restored
 	case last == 0 && p.AtLeastOnce: // a new job looks like one whose record was lost
@@ -161,20 +171,20 @@ func (p *Planner) planAtMostOnce(plan *Plan, after, now, claimsFrom int64, isRec
 	switch latest := p.Schedule.latest(after, now); {
 	case latest == 0:
 	case latest < claimsFrom:
-		plan.miss(p.Schedule.between(after, latest), ErrUncertain)
+		plan.Missed = p.miss(after, latest, errUncertain)
 		plan.Claim = latest // so that Jobs shows it as skipped
 	case claimsFrom != 0, isRecorded(latest), latest > p.Start && now-latest <= onTime:
-		plan.miss(p.Schedule.between(after, latest-1), errReplaced)
+		plan.Missed = p.miss(after, latest-1, errReplaced)
 		plan.Claim, plan.Run = latest, latest
 	default:
-		plan.miss(p.Schedule.between(after, latest), ErrUncertain)
+		plan.Missed = p.miss(after, latest, errUncertain)
 	}
 }
 
 // planAtLeastOnce plans the latest run in (after, now], or else the retry of the last one.
 func (p *Planner) planAtLeastOnce(plan *Plan, r *Record, after, succeeded, now int64) {
 	if latest := p.Schedule.latest(after, now); latest != 0 {
-		plan.miss(p.Schedule.between(max(after, p.settled), latest-1), errReplaced)
+		plan.Missed = p.miss(max(after, p.settled), latest-1, errReplaced)
 		plan.Claim, plan.Run = latest, latest
 	} else if r.last() > succeeded {
 		plan.Run, plan.Backoff = r.last(), p.backoff(r, now)
@@ -200,8 +210,18 @@ func (p *Planner) backoff(r *Record, now int64) time.Duration {
 	return delay
 }
 
-func (plan *Plan) miss(runs Runs, cause error) {
-	if runs.Count > 0 {
-		plan.Missed, plan.Cause = runs, cause
+// miss gives up the runs in (after, until].
+func (p *Planner) miss(after, until int64, cause error) Miss {
+	if runs := p.Schedule.between(after, until); runs.Count > 0 {
+		return Miss{runs, cause}
 	}
+	return Miss{}
+}
+
+// missPrevious gives up the last run in (after, Start].
+func (p *Planner) missPrevious(after int64, cause error) Miss {
+	if t := p.Schedule.latest(after, p.Start); t != 0 {
+		return Miss{Runs{First: t, Last: t, Count: 1}, cause}
+	}
+	return Miss{}
 }

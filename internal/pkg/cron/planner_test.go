@@ -36,13 +36,47 @@ func TestPlanOfASurvivor(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := Planner{Schedule: s, AtLeastOnce: c.atLeastOnce, Start: at(.5)}
-			plan, _ := p.Plan(&Record{Claimed: tick(1), Succeeded: tick(1), Registration: registered(.5)}, at(1.1), 0)
+			plan, _ := p.Plan(&Record{Claimed: tick(1), Succeeded: tick(1), Registration: registered(.5), limit: at(6)}, at(1.1), 0)
 			require.Zero(t, plan)
 
+			c.record.limit = c.now + 5*minute
 			unrecorded := p.Unrecorded(&c.record)
 			plan, _ = p.Plan(&c.record, c.now, c.claimsFrom)
 			require.Equal(t, c.run, plan.Run)
 			require.Equal(t, c.missed, unrecorded.Count+plan.Missed.Count)
 		})
 	}
+}
+
+// A process starts at minute 4.5, after an outage.
+func TestPlanOfANewProcess(t *testing.T) {
+	s := mustSchedule(t, Every(time.Minute))
+	record := func(since float64, mayBeRestored bool) Record {
+		return Record{Claimed: tick(1), Succeeded: tick(1), Registration: Registration{at(since), s.fingerprint(at(since))}, MayBeRestored: mayBeRestored}
+	}
+	for name, c := range map[string]struct {
+		record               Record
+		claimsFrom, run, due int64
+		missed               uint64
+	}{
+		"registered":                 {record: record(.5, false), run: at(4), missed: 2, due: at(2)},
+		"registered in the future":   {record: record(1000, false), run: at(4), missed: 2, due: at(2)},
+		"read from an older replica": {record: record(.5, true), missed: 3, due: at(2)},
+		"unknown to a young cluster": {claimsFrom: at(3.5), missed: 1, due: at(5)},
+		"new in an old cluster":      {claimsFrom: at(-60), due: at(5)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c.record.limit = at(9.5)
+			plan, due := (&Planner{Schedule: s, Start: at(4.5)}).Plan(&c.record, at(4.5), c.claimsFrom)
+			require.Equal(t, []int64{c.run, c.due}, []int64{plan.Run, due})
+			require.Equal(t, c.missed, plan.Unexpected.Count+plan.Missed.Count)
+			require.Equal(t, c.record.isRegistered(), plan.Registration == Registration{})
+		})
+	}
+}
+
+// The ForgetJob of a release leaves the marks, which can block the job.
+func TestMarkWithoutAClaimIsListed(t *testing.T) {
+	registers := []locktype.JobInfo{{Name: "a!"}, {Name: "a" + FailedMark, Tick: 7}, {Name: "b" + ScheduleMark, Tick: -1}}
+	require.Equal(t, []locktype.JobInfo{{Name: "a", Tick: 7, Failed: true}, {Name: "a!"}}, FoldMarks(registers, ""))
 }

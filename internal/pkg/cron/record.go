@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 )
@@ -47,22 +48,31 @@ func CutMark(name string) (job, mark string) {
 	return name, ""
 }
 
-// FoldMarks removes the marks from a list of registers, and sets JobInfo.Failed from them.
-func FoldMarks(registers []locktype.JobInfo) []locktype.JobInfo {
-	ticks := make(map[string]int64)
-	jobs := slices.DeleteFunc(registers, func(r locktype.JobInfo) bool {
-		_, mark := CutMark(r.Name)
-		if mark != "" {
-			ticks[r.Name] = r.Tick
+// FoldMarks turns a list of the registers with a prefix into one of jobs, sorted by name.
+func FoldMarks(registers []locktype.JobInfo, prefix string) []locktype.JobInfo {
+	marked := make(map[string][]locktype.JobInfo)
+	for _, r := range registers {
+		if job, mark := CutMark(r.Name); mark != "" {
+			marked[job] = nil
 		}
-		return mark != ""
-	})
-	for i, j := range jobs {
-		failed, ok := ticks[j.Name+FailedMark]
-		hasSucceeded := ticks[j.Name+SucceededMark] >= j.Tick
-		jobs[i].Failed = ok && failed == j.Tick && !hasSucceeded
-		jobs[i].Skipped = j.Skipped && !hasSucceeded // a process with AtLeastOnce has made it up
 	}
+	jobs := slices.DeleteFunc(registers, func(r locktype.JobInfo) bool {
+		job, _ := CutMark(r.Name)
+		own, isMarked := marked[job]
+		if isMarked {
+			marked[job] = append(own, r)
+		}
+		return isMarked
+	})
+	for name, own := range marked {
+		r := RecordOf(name, own, 0)
+		if j := r.Latest(); j.Name != "" && strings.HasPrefix(name, prefix) {
+			isUndone := r.Succeeded.Tick < j.Tick
+			j.Name, j.Failed, j.Skipped = name, isUndone && r.Failed.Tick == j.Tick, isUndone && j.Skipped
+			jobs = append(jobs, j)
+		}
+	}
+	slices.SortFunc(jobs, func(a, b locktype.JobInfo) int { return cmp.Compare(a.Name, b.Name) })
 	return jobs
 }
 
@@ -71,10 +81,15 @@ type Record struct {
 	Claimed, Succeeded, Failed locktype.JobInfo
 	Registration               Registration
 	IsRestored                 bool // the Registration is from another cluster, which may have had later claims
+	// MayBeRestored means that the replica may be too old to set JobInfo.Restored.
+	MayBeRestored bool
+
+	limit int64 // a later time is from a clock that was ahead
 }
 
-// RecordOf picks the record of a job from a list of registers.
-func RecordOf(job string, registers []locktype.JobInfo) (r Record) {
+// RecordOf picks the record of a job from a list of registers. agreed is the time on which most clocks agree.
+func RecordOf(job string, registers []locktype.JobInfo, agreed int64) Record {
+	r := Record{limit: agreed + limits.MaxTickAhead.Milliseconds()}
 	for _, register := range registers {
 		switch name, mark := CutMark(register.Name); {
 		case name != job:
@@ -99,6 +114,9 @@ func (r *Record) Latest() locktype.JobInfo {
 func (r *Record) last() int64 { return r.Latest().Tick }
 
 func (r *Record) isRegistered() bool { return r.Registration != Registration{} }
+
+// isRegisteredAhead reports whether Registration.Since is useless. It cannot be lowered, so the last claim serves in its place.
+func (r *Record) isRegisteredAhead() bool { return r.Registration.Since > r.limit }
 
 // A Registration says that the runs of one schedule are expected after a time.
 type Registration struct {

@@ -48,11 +48,17 @@ func NewSchedule(source Source, now int64) (*Schedule, error) {
 		return nil, check.Invalid("schedule", "every "+time.Duration(e).String(), "the interval must be a positive number of whole milliseconds")
 	}
 	s := &Schedule{source: source}
-	if s.Next(now) == 0 && s.Next(now-lookback) == 0 && s.err == nil {
+	if s.Next(now) == 0 && s.Next(now-lookback) == 0 && s.Next(0) == 0 && s.err == nil {
 		return nil, check.Invalid("schedule", fmt.Sprintf("%T", source), "must plan a run, but Next returns the zero time")
 	}
-	for t, n := s.Next(now), 0; t != 0 && n < 8; t, n = s.Next(t), n+1 {
-		if again := s.Next(t - 1); again != t && s.err == nil {
+	// A calendar can be inconsistent around a change of daylight saving, so most samples must fail.
+	const samples = 8
+	for t, n, failed := s.Next(now), 0, 0; t != 0 && n < samples; t, n = s.Next(t), n+1 {
+		again := s.Next(t - 1)
+		if again != t {
+			failed++
+		}
+		if failed > samples/2 && s.err == nil {
 			s.reject(Time(t-1), Time(again), fmt.Sprintf("must not count from its argument: it planned %s when asked earlier, "+
 				"so processes would plan different runs. Use election.Every or a cron expression", Time(t).Format(time.RFC3339Nano)))
 		}
@@ -93,7 +99,13 @@ func (s *Schedule) Next(t int64) int64 {
 		return 0
 	}
 	asked := time.UnixMilli(t)
-	switch next := s.source.Next(asked); {
+	next := s.source.Next(asked)
+	// In some time zones, robfig answers with an earlier time during the hour that daylight saving repeats.
+	for limit := asked.Add(2 * time.Hour); !next.IsZero() && !next.After(asked) && asked.Before(limit); {
+		asked = asked.Add(time.Minute)
+		next = s.source.Next(asked)
+	}
+	switch {
 	case next.IsZero():
 	case !next.After(asked):
 		s.reject(asked, next, "must return a later time, or the zero time after the last run")

@@ -50,6 +50,15 @@ func TestInvalidSchedules(t *testing.T) {
 	}
 }
 
+func TestScheduleThatEndedLongAgoIsValid(t *testing.T) {
+	require.Zero(t, mustSchedule(t, sourceFunc(func(t time.Time) (next time.Time) {
+		if last := Time(midnight - 2*lookback); t.Before(last) {
+			return last
+		}
+		return next
+	})).Next(midnight))
+}
+
 func TestBetween(t *testing.T) {
 	s := mustSchedule(t, Every(7*time.Millisecond))
 	for after := range int64(30) {
@@ -68,6 +77,6 @@ func TestBetween(t *testing.T) {
 func TestRegistrationFormat(t *testing.T) {
 	r := Registration{midnight, mustSchedule(t, Every(time.Hour)).fingerprint(midnight)}
 	require.EqualValues(t, -7411432708853802960, r.Tick())
-	require.Equal(t, r, RecordOf("a", []locktype.JobInfo{{Name: "a#cron-schedule", Tick: r.Tick()}}).Registration)
+	require.Equal(t, r, RecordOf("a", []locktype.JobInfo{{Name: "a#cron-schedule", Tick: r.Tick()}}, midnight).Registration)
 	require.Greater(t, Registration{Since: midnight + 1}.Tick(), r.Tick())
 }
