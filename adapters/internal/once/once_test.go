@@ -182,3 +182,10 @@ func TestLeaderAsksTheHold(t *testing.T) {
 		require.True(t, second.free)
 	})
 }
+
+func TestClockThatStandsAtAMultiple(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		schedule := Every(time.Second).On(func() time.Time { return at(0) })
+		require.Equal(t, time.Second, time.Until(schedule.Next(time.Now().Add(-time.Microsecond))))
+	})
+}
