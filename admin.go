@@ -228,6 +228,8 @@ func (a *Admin) CheckQuorum(ctx context.Context) []error {
 // earlier run is claimed twice. Unlike ForceRelease, ForgetJob takes no Audit, so the cluster does not record who
 // called it.
 //
+// For a job of election.Cron, it also deletes the outcomes and the schedule that the cluster has recorded.
+//
 // ForgetJob returns [ErrNotHeld] for an unknown job. A client returns ErrNoQuorum if its link breaks before the
 // response, and the job may or may not be deleted. The other errors are those of [Node.ClaimTick].
 func (a *Admin) ForgetJob(ctx context.Context, job string) error {

@@ -207,8 +207,8 @@ func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bo
 // may be stale.
 func (n *Node) Status() Status { return n.impl().Status() }
 
-// Stats returns the node's counters. Counting starts with the first call, which returns zeros, so a program that never
-// calls Stats pays nothing. Each call holds the node's mutex while it copies about 3 KB.
+// Stats returns the node's counters. Except for jobs and elections, counting starts with the first call, which returns
+// zeros, so a program that never calls Stats pays nothing. Each call holds the node's mutex while it copies about 3 KB.
 func (n *Node) Stats() Stats { return n.impl().Stats() }
 
 // Admin returns the administration API of the cluster, for operators and their tools.

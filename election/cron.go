@@ -31,18 +31,26 @@ func Every(interval time.Duration) Schedule { return cron.Every(interval) }
 
 // Cron calls job at each planned time, in one of the processes that call Cron with this name.
 //
-// job gets the planned time in UTC, and the fencing token of the lock name+"#singleton", which keeps runs from overlapping.
-// Its context ends with that lock or with ctx. It must return nil only if its work is done. An error, a panic or the loss of
-// the lock fails the run, and does not end Cron. A run begins up to a second late, which spreads jobs over the processes.
+// job gets the planned time in UTC, and the fencing token of the lock name+"#singleton", which keeps runs from
+// overlapping. Its context ends with that lock or with ctx. It must return nil only if its work is done. An error (even
+// ErrStop), a panic or the loss of the lock fails the run, and does not end Cron. A run begins up to a second late, which
+// spreads jobs over the processes.
 //
-// Each run happens at most once, unless [AtLeastOnce] is set. After an outage or a long run, the latest missed run is made up
-// if it is certain that nobody began it. Other missed runs are skipped. Failures and skips are logged, and counted in
-// quorumlock.Stats.Jobs. The log is that of the option [Logger], or else the node's, or else slog.Default. No other option applies.
+// Each run happens at most once, unless [AtLeastOnce] is set. After an outage or a long run, the latest missed run is
+// made up if it is certain that nobody began it. Other missed runs are skipped. Failures and skips are logged, and
+// counted in quorumlock.Stats.Jobs. The log is that of the option [Logger], or else the node's, or else slog.Default.
+// No other option applies.
 //
-// When ctx ends, Cron waits for job and returns an error that matches ctx's error. It returns nil after the schedule's last
-// run. It also returns the errors that a retry cannot fix, such as ErrInvalid, ErrDenied, ErrTooManyJobs and ErrClosed.
+// When ctx ends, Cron waits for job, and up to 5 s each for a claim in flight and to record the outcome. Its error then
+// matches ctx's error. It returns nil after the schedule's last run. It also returns the errors that a retry cannot fix,
+// such as ErrInvalid, ErrDenied, ErrTooManyJobs and ErrClosed.
 func Cron(ctx context.Context, node *quorumlock.Node, name string, schedule Schedule,
-	job func(ctx context.Context, planned time.Time, token fencing.Token) error, opts ...Option) error {
+	job func(ctx context.Context, planned time.Time, token fencing.Token) error, opts ...Option) (err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("election: job %s: %w", check.Quote(name), err)
+		}
+	}()
 	switch {
 	case node == nil:
 		return errNil("node")
@@ -59,18 +67,22 @@ func Cron(ctx context.Context, node *quorumlock.Node, name string, schedule Sche
 	m := impl(node).SessionManager()
 	checked, err := cron.NewSchedule(schedule, m.Clock.Now().UnixMilli())
 	if err != nil {
-		return fmt.Errorf("election: job %q: %w", name, err)
+		return err
 	}
 	if c.log == nil && m.Log.Handler() == slog.DiscardHandler {
 		c.log = slog.Default() // the job's errors go nowhere else
 	}
 	log := logqueue.New(cmp.Or(c.log, m.Log)).With("job", name)
 	defer logqueue.Flush(log, logFlushTimeout)
-	defer impl(node).JobStats().Retain(name)()
+	stats := impl(node).JobStats()
+	defer stats.Retain(name)()
+	if stats.IsShared(name) {
+		log.Warn("this node already has a job of this name, and each run goes to only one of them")
+	}
 
 	r := &jobRunner{node: node, env: m.Env, name: name, job: job, log: log, planner: cron.Planner{Schedule: checked, AtLeastOnce: c.atLeastOnce}}
 	if err := r.loop(ctx); err != nil {
-		return fmt.Errorf("election: job %q: %w", name, cmp.Or(ctx.Err(), err))
+		return cmp.Or(ctx.Err(), err)
 	}
 	return nil
 }

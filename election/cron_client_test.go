@@ -1,8 +1,9 @@
 package election_test
 
 import (
+	"bytes"
+	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -14,17 +15,21 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
-// connect returns a remote client whose wall clock is ahead by lead.
-func connect(t *testing.T, x *simtest.Sim, lead time.Duration) (*quorumlock.Node, *simlog.Clock) {
+func dialer(x *simtest.Sim) link.Dial {
 	replicas := make(map[uint64]*quorumlock.Node)
 	for _, id := range x.IDs() {
 		replicas[id] = x.Node(id)
 	}
+	return simtest.NewLinks(replicas).Dial
+}
+
+// connect returns a remote client whose wall clock is ahead by lead.
+func connect(t *testing.T, dial link.Dial, lead time.Duration) (*quorumlock.Node, *simlog.Clock) {
 	var o quorumlock.Options
 	clock := simlog.NewClock(1000)
 	clock.SetWall(lead)
 	probe.InstallClock(&o, clock, clock.Trust)
-	client, err := link.Connect(t.Context(), &o, link.Route{Dial: simtest.NewLinks(replicas).Dial})
+	client, err := link.Connect(t.Context(), &o, link.Route{Dial: dial})
 	require.NoError(t, err)
 	return client.(*quorumlock.Node), clock
 }
@@ -33,9 +38,9 @@ func TestCronWithSkewedClocks(t *testing.T) {
 	withJob(t, func(t *testing.T, x *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
 		defer j.start(eachMinute, nil, nodes[0])()
 		advanceTo(70)
-		ahead, _ := connect(t, x, 20*time.Second)
+		ahead, _ := connect(t, dialer(x), 20*time.Second)
 		defer ahead.Close()
-		behind, clock := connect(t, x, -24*time.Hour)
+		behind, clock := connect(t, dialer(x), -24*time.Hour)
 		defer behind.Close()
 		defer j.start(eachMinute, nil, ahead, behind)()
 		advanceTo(75)
@@ -46,13 +51,24 @@ func TestCronWithSkewedClocks(t *testing.T) {
 	})
 }
 
-// The replicas of a release do not say whether a record is from a backup.
-func TestCronAtAClientMakesUpRunsFromLevel11(t *testing.T) {
-	for level, want := range map[byte][]int{10: {120}, 11: {60, 120}} {
-		synctest.Test(t, func(t *testing.T) {
-			x, j := simtest.New(t, 1, false, func(o *quorumlock.Options) { probe.Overrides(o).MaxLevel = level }), &cronJob{t: t}
-			defer x.Close()
-			client, _ := connect(t, x, 0)
+// A releasedStream does not say whether a job is from a backup, like the replicas of 6691710f.
+type releasedStream struct{ link.Stream }
+
+func (s releasedStream) Receive() ([]byte, error) {
+	frame, err := s.Stream.Receive()
+	return bytes.ReplaceAll(frame, []byte(`"Restored"`), []byte(`"________"`)), err
+}
+
+func TestCronAtAClientOfReleasedReplicasMakesUpNothing(t *testing.T) {
+	for isReleased, want := range map[bool][]int{true: {120}, false: {60, 120}} {
+		withJob(t, func(t *testing.T, x *simtest.Sim, j *cronJob, _ []*quorumlock.Node) {
+			client, _ := connect(t, func(ctx context.Context) (link.Stream, error) {
+				s, err := dialer(x)(ctx)
+				if err == nil && isReleased {
+					s = releasedStream{s}
+				}
+				return s, err
+			}, 0)
 			defer client.Close()
 			stop := j.start(eachMinute, nil, client)
 			advanceTo(50)

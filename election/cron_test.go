@@ -165,7 +165,11 @@ func TestCronRunsDoNotOverlap(t *testing.T) {
 			return a.node.Do(ctx, "report", func(context.Context, fencing.Token) error { return nil })
 		}
 		defer j.start(eachMinute, nil, nodes...)()
+		advanceTo(130)
+		require.True(t, onlyJob(t, nodes[0]).Running)
+		require.Contains(t, j.logged(), "longer than its interval")
 		advanceTo(200)
+		require.False(t, onlyJob(t, nodes[0]).Running)
 		require.Equal(t, []int{60, 180}, j.planned())
 		long, next := j.all()[0], j.all()[1]
 		require.GreaterOrEqual(t, next.began, 190)
@@ -265,10 +269,11 @@ func TestCronWithAChangedSchedule(t *testing.T) {
 	for name, c := range map[string]struct {
 		schedule election.Schedule
 		want     []int
+		skips    uint64
 	}{
-		"moved":      {moved, []int{60, 120, 140, 200}},
-		"more often": {election.Every(20 * time.Second), []int{60, 120, 140, 200}},
-		"less often": {election.Every(100 * time.Second), []int{60, 120, 200}},
+		"moved":      {moved, []int{60, 120, 140, 200}, 1},
+		"more often": {election.Every(20 * time.Second), []int{60, 120, 140, 200}, 2},
+		"less often": {election.Every(100 * time.Second), []int{60, 120, 200}, 1},
 	} {
 		for _, opt := range []election.Option{nil, election.AtLeastOnce()} {
 			t.Run(name, func(t *testing.T) {
@@ -279,7 +284,7 @@ func TestCronWithAChangedSchedule(t *testing.T) {
 					advanceTo(125)
 					stopOld()
 					advanceTo(150)
-					assert.Equal(t, quorumlock.JobStats{Skips: 1}, totals(nodes...), "the earlier schedule may have planned it too")
+					assert.Equal(t, quorumlock.JobStats{Skips: c.skips}, totals(nodes...), "the earlier schedule may have planned them too")
 					stop()
 
 					advanceTo(210)
@@ -425,6 +430,15 @@ func TestCronReturnsAfterTheLastRun(t *testing.T) {
 			}))
 		}
 		require.Equal(t, []time.Time{second(30)}, runs)
+	})
+}
+
+func TestCronWarnsOfOneNameForTwoJobs(t *testing.T) {
+	withJob(t, func(t *testing.T, _ *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
+		defer j.start(eachMinute, nil, nodes[0], nodes[0])()
+		advanceTo(70)
+		require.Equal(t, []int{60}, j.planned())
+		require.Contains(t, j.logged(), "already has a job of this name")
 	})
 }
 

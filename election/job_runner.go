@@ -74,8 +74,7 @@ func (r *jobRunner) now() int64 {
 // plan reads the job's record, which writes no log entry.
 func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
 	n := impl(r.node)
-	mayBeRestored := !n.KnowsRestoredJobs()
-	registers, err := n.Reader().Jobs(ctx, r.name)
+	registers, mayBeRestored, err := n.JobRegisters(ctx, r.name)
 	if err != nil {
 		return cron.Plan{}, err
 	}
@@ -84,7 +83,7 @@ func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
 		r.planner.Start = start // at first, and after the clock was set
 	}
 	record := cron.RecordOf(r.name, registers, now-min(n.ClockLead(), 0).Milliseconds())
-	record.MayBeRestored = mayBeRestored || !n.KnowsRestoredJobs() // the read may have waited for another cluster
+	record.MayBeRestored = mayBeRestored
 	if missed, isBlocked := r.planner.Blocked(&record, now); isBlocked {
 		r.reportMiss(cron.Miss{Runs: missed, Cause: &quorumlock.TickError{Job: r.name, Planned: cron.Time(missed.Last), Now: cron.Time(now), Last: record.Latest()}})
 		return cron.Plan{}, r.planner.Schedule.Err()
@@ -199,8 +198,16 @@ func (r *jobRunner) attempt(ctx context.Context, hold *quorumlock.Hold, plan *cr
 	err := hold.Err()
 	if err == nil {
 		r.log.Debug("run began", "planned", planned, "token", hold.Token())
+		if !next.IsZero() {
+			defer r.env.Clock.AfterFunc(next.Sub(planned), func() {
+				r.log.Warn("a run takes longer than its interval, and blocks the next", "planned", planned)
+			}).Stop()
+		}
 		began := r.env.LeaseClock()
 		err = errors.Join(r.call(ctx, planned, hold.Token()), hold.Err())
+		if err != nil && ctx.Err() != nil && hold.Err() == nil {
+			err = fmt.Errorf("the ctx of Cron ended, as in a shutdown: %w", err)
+		}
 		r.updateStats(func(s *quorumlock.JobStats) { s.LastDuration = r.env.LeaseClock() - began })
 	}
 	if err != nil {

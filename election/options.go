@@ -154,7 +154,7 @@ func Retry(maxBackoff time.Duration) Option {
 }
 
 // AtLeastOnce makes Cron repeat a run that has failed or whose process has died, until it succeeds or the next run is due.
-// The delay doubles from a second to about a minute, and is shorter if runs are less than 10 s apart.
+// The delay grows from a second to about a minute, and is shorter if runs are less than 10 s apart.
 //
 // The job must be idempotent for each planned time: see fencing.IdempotencyKey. A run that has succeeded is repeated too if
 // the cluster has no record of that. So a new job begins at once, with its last planned time in the past.

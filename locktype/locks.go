@@ -103,11 +103,13 @@ type JobInfo struct {
 
 	// Skipped means that Node.ClaimTime gave the run to nobody, because it was planned before this cluster began.
 	Skipped bool `json:",omitempty"`
+	// Running means that the run, which is one of election.Cron, has no outcome yet.
+	Running bool `json:",omitempty"`
 	// Failed means that the run, which is one of election.Cron, has failed or lost its process, and has not succeeded since.
 	Failed bool `json:",omitempty"`
 	// Restored means that the tick is from a backup or an earlier cluster. Replica is then the one that restored it, and
 	// Skipped is unknown.
-	Restored bool `json:",omitempty"`
+	Restored bool
 }
 
 // Ahead returns how far the tick is after now, if the tick looks like a Unix time between the years 2001 and 2286 in

@@ -39,6 +39,19 @@ func (c *Conn) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
 	return Query[[]locktype.ClientInfo](ctx, c, protocol.Query{Kind: protocol.QueryClients})
 }
 
+// JobRegisters is like Jobs, and also reports whether the replica left out JobInfo.Restored, as releases up to 6691710f do.
+func (c *Conn) JobRegisters(ctx context.Context, prefix string) (registers []locktype.JobInfo, mayBeRestored bool, err error) {
+	decoded, err := Query[[]struct {
+		locktype.JobInfo
+		Restored *bool
+	}](ctx, c, protocol.Query{Kind: protocol.QueryJobs, Prefix: prefix})
+	for _, d := range decoded {
+		d.JobInfo.Restored = d.Restored != nil && *d.Restored
+		registers, mayBeRestored = append(registers, d.JobInfo), d.Restored == nil
+	}
+	return registers, mayBeRestored, err
+}
+
 // Members returns the replicas of the cluster.
 func (c *Conn) Members(ctx context.Context) ([]locktype.Member, error) {
 	return fetch[[]locktype.Member](ctx, c, protocol.Query{Kind: protocol.QueryMembers})

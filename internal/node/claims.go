@@ -119,11 +119,14 @@ func (n *Node) ClaimsFrom() (from time.Time, applies bool) {
 	return from, !from.IsZero()
 }
 
-// KnowsRestoredJobs reports whether reads set JobInfo.Restored. A client depends on its replica for that, and no release
-// below feature level 11 does.
-func (n *Node) KnowsRestoredJobs() bool {
-	_, isReplica := n.role.(*Replica)
-	return isReplica || n.manager.Groups()[0].FeatureLevel() >= 11
+// JobRegisters lists the jobs with their marks, and returns cron.Record.MayBeRestored. Only a remote client needs that: a
+// replica reads its own state, and an instance relies on ClaimsFrom.
+func (n *Node) JobRegisters(ctx context.Context, prefix string) (registers []locktype.JobInfo, mayBeRestored bool, err error) {
+	if c, ok := n.Client(); ok {
+		return c.JobRegisters(ctx, prefix)
+	}
+	registers, err = n.reader.Jobs(ctx, prefix)
+	return registers, false, err
 }
 
 // ForgetJob deletes the register of a job, and then the marks of election.Cron.

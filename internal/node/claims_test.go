@@ -28,7 +28,9 @@ func TestSkippedRunIsMarkedAndCounted(t *testing.T) {
 			require.Len(t, jobs, 1)
 			return jobs[0].Skipped
 		}
-		require.False(t, claim("nightly", before) || claim("nightly", before))
+		for range 2 {
+			require.False(t, claim("nightly", before))
+		}
 		require.True(t, isSkipped("nightly"))
 		require.Equal(t, map[string]quorumlock.JobStats{"nightly": {Skips: 1}}, n.Stats().Jobs)
 

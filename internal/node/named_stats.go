@@ -39,6 +39,13 @@ func (s *NamedStats[T]) Retain(name string) (release func()) {
 	}
 }
 
+// IsShared reports whether a name is retained more than once.
+func (s *NamedStats[T]) IsShared(name string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.entries[name] != nil && s.entries[name].refs > 1
+}
+
 // maxUnretained bounds the names that nothing releases.
 const maxUnretained = 1000
 

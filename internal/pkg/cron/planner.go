@@ -13,6 +13,8 @@ const (
 	maxBackoff = 64
 	// youngCluster is for how long after a founding a job without a record may be an old one, whose process was slow to start.
 	youngCluster = 10 * 60 * 1000
+	// longestRollout is for how long a process takes its schedule for the earlier one, after another was registered.
+	longestRollout = 60 * 60 * 1000
 )
 
 // A Plan is what the holder of a job's lock must do, in the order of the fields.
@@ -91,7 +93,7 @@ func (p *Planner) Plan(r *Record, now, claimsFrom int64) (plan Plan, due int64) 
 	// In a rollout, the processes with the earlier schedule must not register it again.
 	plan.IsChanged = r.isRegistered() && !matches && p.matching == Registration{}
 	if plan.IsChanged {
-		plan.Unexpected = p.missPrevious(max(r.last(), r.Registration.Since, p.settled), errChanged)
+		plan.Unexpected = p.miss(max(r.last(), r.Registration.Since, p.settled), p.Start, errChanged)
 	}
 	since, isComplete := p.expectedSince(r, matches, now)
 	after := max(r.last(), min(since, p.Start))
@@ -99,10 +101,12 @@ func (p *Planner) Plan(r *Record, now, claimsFrom int64) (plan Plan, due int64) 
 		p.planAtLeastOnce(&plan, r, max(after, succeeded), succeeded, now)
 	} else {
 		if !r.isRegistered() && p.settled == 0 { // all instances may have been down at the last planned time
-			if previous := p.missPrevious(p.Start-lookback, errUncertain); previous.Count > 0 && previous.Last < claimsFrom {
-				after = previous.Last - 1
-			} else if p.Start < claimsFrom+youngCluster {
-				plan.Unexpected = previous
+			switch previous := p.Schedule.latest(p.Start-lookback, p.Start); {
+			case previous == 0:
+			case previous < claimsFrom:
+				after = previous - 1
+			case p.Start < claimsFrom+youngCluster:
+				plan.Unexpected = p.miss(previous-1, previous, errUncertain)
 			}
 		}
 		p.planAtMostOnce(&plan, max(after, p.settled), now, claimsFrom, func(t int64) bool { return isComplete && !r.MayBeRestored && t > since })
@@ -112,11 +116,15 @@ func (p *Planner) Plan(r *Record, now, claimsFrom int64) (plan Plan, due int64) 
 	if !isComplete && claimsFrom == 0 && !p.AtLeastOnce && !r.isRegisteredAhead() {
 		since, mustRegister = now, true
 	}
-	if from := max(since, r.Registration.Since+1); mustRegister {
+	from := max(since, r.Registration.Since+1)
+	if !mustRegister && !matches && plan.Claim > r.Registration.Since+longestRollout { // the other schedule may have been withdrawn
+		from, mustRegister, plan.IsChanged = plan.Claim-1, true, true
+	}
+	if mustRegister {
 		plan.Registration = Registration{from, p.Schedule.fingerprint(from)}
 	}
 
-	due = p.Schedule.Next(max(succeeded, since))
+	due = p.Schedule.Next(max(succeeded, min(since, now)))
 	if failed := r.Failed.Tick; failed > succeeded && (due == 0 || failed < due) {
 		due = failed
 	}
@@ -214,14 +222,6 @@ func (p *Planner) backoff(r *Record, now int64) time.Duration {
 func (p *Planner) miss(after, until int64, cause error) Miss {
 	if runs := p.Schedule.between(after, until); runs.Count > 0 {
 		return Miss{runs, cause}
-	}
-	return Miss{}
-}
-
-// missPrevious gives up the last run in (after, Start].
-func (p *Planner) missPrevious(after int64, cause error) Miss {
-	if t := p.Schedule.latest(after, p.Start); t != 0 {
-		return Miss{Runs{First: t, Last: t, Count: 1}, cause}
 	}
 	return Miss{}
 }

@@ -80,3 +80,15 @@ func TestMarkWithoutAClaimIsListed(t *testing.T) {
 	registers := []locktype.JobInfo{{Name: "a!"}, {Name: "a" + FailedMark, Tick: 7}, {Name: "b" + ScheduleMark, Tick: -1}}
 	require.Equal(t, []locktype.JobInfo{{Name: "a", Tick: 7, Failed: true}, {Name: "a!"}}, FoldMarks(registers, ""))
 }
+
+func TestScheduleIsRegisteredAgainAfterAWithdrawnCanary(t *testing.T) {
+	s := mustSchedule(t, Every(time.Minute))
+	p := Planner{Schedule: s, Start: at(0)}
+	p.Registered(Registration{at(0), s.fingerprint(at(0))})
+	canary := Registration{at(1), mustSchedule(t, Every(time.Hour)).fingerprint(at(1))}
+	for _, run := range []float64{2, 61, 62} {
+		plan, _ := p.Plan(&Record{Claimed: tick(run - 1), Succeeded: tick(run - 1), Registration: canary, limit: at(run + 5)}, at(run), 0)
+		require.Equal(t, at(run), plan.Run)
+		require.Equal(t, run == 62, p.matches(plan.Registration))
+	}
+}

@@ -69,6 +69,7 @@ func FoldMarks(registers []locktype.JobInfo, prefix string) []locktype.JobInfo {
 		if j := r.Latest(); j.Name != "" && strings.HasPrefix(name, prefix) {
 			isUndone := r.Succeeded.Tick < j.Tick
 			j.Name, j.Failed, j.Skipped = name, isUndone && r.Failed.Tick == j.Tick, isUndone && j.Skipped
+			j.Running = isUndone && !j.Failed && !j.Skipped && !j.Restored
 			jobs = append(jobs, j)
 		}
 	}

@@ -39,6 +39,8 @@ const (
 	lookback = 370 * day
 )
 
+const ruleLater = "must return a later time, or the zero time after the last run"
+
 // NewSchedule aligns a source that adds a fixed interval to its argument, and rejects any other that depends on when it is asked.
 func NewSchedule(source Source, now int64) (*Schedule, error) {
 	if interval, ok := fixedDelay(source); ok {
@@ -51,19 +53,26 @@ func NewSchedule(source Source, now int64) (*Schedule, error) {
 	if s.Next(now) == 0 && s.Next(now-lookback) == 0 && s.Next(0) == 0 && s.err == nil {
 		return nil, check.Invalid("schedule", fmt.Sprintf("%T", source), "must plan a run, but Next returns the zero time")
 	}
-	// A calendar can be inconsistent around a change of daylight saving, so most samples must fail.
+	s.checkSamples(now)
+	return s, s.err
+}
+
+// checkSamples rejects the source if most of its next times are inconsistent. A few may be, around a change of daylight saving.
+func (s *Schedule) checkSamples(now int64) {
 	const samples = 8
-	for t, n, failed := s.Next(now), 0, 0; t != 0 && n < samples; t, n = s.Next(t), n+1 {
-		again := s.Next(t - 1)
-		if again != t {
-			failed++
-		}
-		if failed > samples/2 && s.err == nil {
-			s.reject(Time(t-1), Time(again), fmt.Sprintf("must not count from its argument: it planned %s when asked earlier, "+
-				"so processes would plan different runs. Use election.Every or a cron expression", Time(t).Format(time.RFC3339Nano)))
+	var inclusive, relative int
+	for t, n := s.Next(now), 0; t != 0 && n < samples; t, n = s.Next(t), n+1 {
+		if next := s.source.Next(time.UnixMilli(t)); !next.IsZero() && !next.After(Time(t)) {
+			if inclusive++; inclusive > samples/2 {
+				s.reject(Time(t), next, ruleLater)
+			}
+		} else if again := s.Next(t - 1); again != t && s.err == nil {
+			if relative++; relative > samples/2 {
+				s.reject(Time(t-1), Time(again), fmt.Sprintf("must not count from its argument: it planned %s when asked earlier, "+
+					"so processes would plan different runs. Use election.Every or a cron expression", Time(t).Format(time.RFC3339Nano)))
+			}
 		}
 	}
-	return s, s.err
 }
 
 // fixedDelay detects a source such as robfig's "@every". It asks at constant times, so that all processes agree, and at
@@ -108,7 +117,7 @@ func (s *Schedule) Next(t int64) int64 {
 	switch {
 	case next.IsZero():
 	case !next.After(asked):
-		s.reject(asked, next, "must return a later time, or the zero time after the last run")
+		s.reject(asked, next, ruleLater)
 	case next.Nanosecond()%int(time.Millisecond) != 0:
 		s.reject(asked, next, "must plan whole milliseconds, the same in every process, so it cannot count from time.Now")
 	default:

@@ -41,6 +41,7 @@ func TestInvalidSchedules(t *testing.T) {
 		"every -1h":       Every(-time.Hour),
 		"must plan a run": sourceFunc(func(time.Time) time.Time { return time.Time{} }),
 		"a later time":    sourceFunc(func(t time.Time) time.Time { return t }),
+		"return a later":  sourceFunc(func(t time.Time) time.Time { return Every(45 * time.Second).Next(t.Add(-1)) }),
 		"its argument":    sourceFunc(func(t time.Time) time.Time { return t.AddDate(0, 1, 0) }),
 		"time.Now":        sourceFunc(func(t time.Time) time.Time { return Every(time.Hour).Next(t).Add(123) }),
 	} {

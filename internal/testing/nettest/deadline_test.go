@@ -20,6 +20,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	elect "github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
@@ -60,8 +61,9 @@ func contextCalls(n *quorumlock.Node, name string, peer uint64) map[string][]any
 
 		"election.Campaign": {elect.Campaign, n, name}, "election.LeaderOf": {elect.LeaderOf, n, name},
 		"election.Candidates": {elect.Candidates, n, name}, "election.Observe": {elect.Observe, n, name},
-		"election.Run": {elect.Run, n, name, func(ctx context.Context, _ *elect.Term) error { <-ctx.Done(); return ctx.Err() }},
-		"Term.Context": {}, "Term.SetValue": {"value"}, "Term.Resign": {}, "Term.HandOver": {id},
+		"election.Run":  {elect.Run, n, name, func(ctx context.Context, _ *elect.Term) error { <-ctx.Done(); return ctx.Err() }},
+		"election.Cron": {elect.Cron, n, "job", elect.Every(time.Hour), func(context.Context, time.Time, fencing.Token) error { return nil }},
+		"Term.Context":  {}, "Term.SetValue": {"value"}, "Term.Resign": {}, "Term.HandOver": {id},
 	}
 }
 
@@ -243,7 +245,7 @@ func (p frozenPeer) grace(row string) time.Duration {
 	switch {
 	case row == "Node.Shutdown" && !p.client: // for the engine to stop
 		return time.Second
-	case row == "election.Run" && p.quorum: // it may have won, and then releases as Hold.Release does
+	case (row == "election.Run" || row == "election.Cron") && p.quorum: // it may have won, and then releases as Hold.Release does
 		return election
 	}
 	return 0
