@@ -44,7 +44,7 @@ func (h *handler) loadJobs(ctx context.Context, r *http.Request) (any, error) {
 func toAPIJob(i quorumlock.JobInfo, now time.Time) api.Job {
 	job := api.Job{
 		Name: i.Name, Tick: strconv.FormatInt(i.Tick, 10), Replica: i.Replica, Client: sessions.IsClient(i.Replica), ClaimedAt: i.ClaimedAt,
-		Skipped: i.Skipped, Failed: i.Failed, Restored: i.Restored,
+		Skipped: i.Skipped, Failed: i.Failed, Running: i.Running, Restored: i.Restored,
 	}
 	// Every tick that looks like a time is after this date, by less than the longest Duration.
 	base := time.Date(2001, 1, 1, 0, 0, 0, 0, time.UTC)

@@ -81,7 +81,19 @@ groups:
           severity: warning
         annotations:
           summary: The scheduled job {{ $labels.name }} of {{ $labels.job }} has skipped a run
-          description: It will not be made up, and the log has its planned time. One skip for each job is normal at the first deployment with Discover.
+          description: It will not be made up, and the log has its planned time. This is normal for a new job with Discover, and for a changed schedule.
+      - alert: QuorumlockJobFailed
+        # A frequent job can lose every second run, and never be overdue.
+        expr: |
+          count by (job, name) (
+            increase(quorumlock_job_failures_total[1h]) > 0
+              or (max_over_time(quorumlock_job_failures_total[1h]) > 0 unless max_over_time(quorumlock_job_failures_total[1h] offset 1h))
+          )
+        labels:
+          severity: info
+        annotations:
+          summary: A run of the scheduled job {{ $labels.name }} of {{ $labels.job }} has failed
+          description: The log has its planned time and the error. Only AtLeastOnce repeats it, until the next run is due.
       - alert: QuorumlockElections
         # The counter adds up all Raft groups, and has_leader has a series for each.
         expr: |

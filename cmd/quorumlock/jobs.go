@@ -58,6 +58,8 @@ func jobNote(j api.Job) string {
 		return "failed"
 	case j.Skipped:
 		return "skipped"
+	case j.Running:
+		return "running"
 	}
 	return ""
 }

@@ -50,10 +50,10 @@ func TestAStuckJobIsForgotten(t *testing.T) {
 func TestJobsShowTimeHostAndNote(t *testing.T) {
 	t.Parallel()
 	for want, j := range map[string]api.Job{
-		"7 client 4294967297 unknown - -":                  {}, // as from an older server
-		"2026-12-31T00:02:00.5Z client web/17 unknown - -": {Planned: time.UnixMilli(1798675320500), Owner: "web/17"},
-		"7 departed process unknown - skipped":             {Departed: true, Skipped: true},
-		"7 earlier cluster unknown - failed":               {Restored: true, Failed: true},
+		"7 client 4294967297 unknown - -":                        {}, // as from an older server
+		"2026-12-31T00:02:00.5Z client web/17 unknown - running": {Running: true, Planned: time.UnixMilli(1798675320500), Owner: "web/17"},
+		"7 departed process unknown - skipped":                   {Departed: true, Skipped: true},
+		"7 earlier cluster unknown - failed":                     {Restored: true, Failed: true},
 	} {
 		j.Name, j.Tick, j.Replica, j.Client = "nightly", "7", 4294967297, true
 		code, out, errs := tried(t, "jobs", "-url", serveJSON(t, map[string]any{"jobs.json": api.Jobs{Jobs: []api.Job{j}}}))

@@ -309,6 +309,7 @@ type Job struct {
 	Planned time.Time `json:"planned,omitzero"`  // the tick as a time, if it looks like one
 	Skipped bool      `json:"skipped,omitempty"` // nobody got the run, because it was planned before this cluster began
 	Failed  bool      `json:"failed,omitempty"`  // the run, which is one of election.Cron, has failed or lost its process
+	Running bool      `json:"running,omitempty"` // such a run has no outcome yet
 
 	// At most one of these is set.
 	Owner    string `json:"owner,omitempty"`    // of the claiming client's sessions, by default "host/pid"; absent if it had none, or they differ

@@ -57,7 +57,7 @@ func TestOverdueAlert(t *testing.T) {
 	}
 }
 
-func TestSkippedAlert(t *testing.T) {
+func TestSkippedAndFailedAlerts(t *testing.T) {
 	for name, c := range map[string]struct {
 		counts [3]float64 // from the minutes 0, 70 and 80
 		want   []int
@@ -69,8 +69,8 @@ func TestSkippedAlert(t *testing.T) {
 		"an old skip, and failed scrapes":  {[3]float64{1, -1, 1}, []int{0, 59}},
 		"an old skip, and a restart":       {[3]float64{1, 0, 0}, []int{0, 59}},
 	} {
-		require.Equal(t, c.want, firing(t, "QuorumlockJobSkipped", "quorumlock_job_skips_total", func(_ float64, m int) [2]float64 {
-			return [2]float64{0, c.counts[min(max(m-60, 0)/10, 2)]}
-		}), name)
+		values := func(_ float64, m int) [2]float64 { return [2]float64{0, c.counts[min(max(m-60, 0)/10, 2)]} }
+		require.Equal(t, c.want, firing(t, "QuorumlockJobSkipped", "quorumlock_job_skips_total", values), name)
+		require.Equal(t, c.want, firing(t, "QuorumlockJobFailed", "quorumlock_job_failures_total", values), name)
 	}
 }
