@@ -3,7 +3,7 @@ module github.com/quorumlock/quorumlock/adapters/goose
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorumlock v0.0.0-20261231210026-aee293d266f3
+	github.com/quorumlock/quorumlock v0.0.0-20270101031342-7718aa388148
 	github.com/stretchr/testify v1.12.1
 )
 
