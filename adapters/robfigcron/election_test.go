@@ -2,12 +2,14 @@ package robfigcron_test
 
 import (
 	"context"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 	_ "time/tzdata"
 
 	"github.com/robfig/cron/v3"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
@@ -20,41 +22,35 @@ import (
 // Berlin's clocks change at 01:00 UTC on both days. The process is down from 00:45 to 01:40 UTC.
 func TestElectionCronAcrossDaylightSaving(t *testing.T) {
 	spring, autumn := time.Date(2027, 3, 28, 0, 0, 0, 0, time.UTC), time.Date(2027, 10, 31, 0, 0, 0, 0, time.UTC)
-	for _, c := range []struct {
-		day  time.Time
-		spec string
-		want []string // in UTC
-	}{
-		{spring, "0 4 * * *", []string{"02:00"}},
-		{autumn, "0 4 * * *", []string{"03:00"}},
-		{spring, "30 3 * * *", []string{"01:30"}},
-		{spring, "30 2 * * *", nil},
-		{autumn, "30 2 * * *", []string{"00:30", "01:30"}},
-		{spring, "0 * * * *", []string{"01:00", "02:00", "03:00"}},
-		{autumn, "0 * * * *", []string{"01:00", "02:00", "03:00"}},
-		{autumn, "@every 90m", []string{"01:30", "03:00"}},
+	for day, wants := range map[time.Time]map[string][]string{ // the runs in UTC
+		spring: {"0 4 * * *": {"02:00"}, "30 2 * * *": nil, "0 * * * *": {"01:00", "02:00", "03:00"}, "30 3 * * *": {"01:30"}},
+		autumn: {"0 4 * * *": {"03:00"}, "30 2 * * *": {"00:30", "01:30"}, "0 * * * *": {"01:00", "02:00", "03:00"}, "@every 90m": {"01:30", "03:00"}},
 	} {
-		t.Run(c.day.Month().String()+" "+c.spec, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				schedule, err := cron.ParseStandard("CRON_TZ=Europe/Berlin " + c.spec)
+		synctest.Test(t, func(t *testing.T) {
+			<-time.After(time.Until(day))
+			node := locktest.New(t, locktest.Config{Replicas: 1, Options: func(o *quorumlock.Options) {
+				o.ElectionTimeout, o.SessionTTL = 10*time.Second, time.Hour
+			}}).Node(1)
+			var jobs sync.WaitGroup
+			defer jobs.Wait()
+			for spec, want := range wants {
+				schedule, err := cron.ParseStandard("CRON_TZ=Europe/Berlin " + spec)
 				require.NoError(t, err)
-				<-time.After(time.Until(c.day))
-				node := locktest.New(t, locktest.Config{Replicas: 1, Options: func(o *quorumlock.Options) {
-					o.ElectionTimeout, o.SessionTTL = 10*time.Second, time.Hour
-				}}).Node(1)
-				var runs []string
-				for _, minutes := range [][2]time.Duration{{10, 45}, {100, 185}} {
-					<-time.After(time.Until(c.day.Add(minutes[0] * time.Minute)))
-					ctx, cancel := context.WithDeadline(t.Context(), c.day.Add(minutes[1]*time.Minute))
-					err := election.Cron(ctx, node, "report", schedule, func(_ context.Context, planned time.Time, _ fencing.Token) error {
-						runs = append(runs, planned.Format("15:04"))
-						return nil
-					})
-					cancel()
-					require.ErrorIs(t, err, context.DeadlineExceeded)
-				}
-				require.Equal(t, c.want, runs)
-			})
+				jobs.Go(func() {
+					var runs []string
+					for _, minutes := range [][2]time.Duration{{10, 45}, {100, 185}} {
+						<-time.After(time.Until(day.Add(minutes[0] * time.Minute)))
+						ctx, cancel := context.WithDeadline(t.Context(), day.Add(minutes[1]*time.Minute))
+						err := election.Cron(ctx, node, spec, schedule, func(_ context.Context, planned time.Time, _ fencing.Token) error {
+							runs = append(runs, planned.Format("15:04"))
+							return nil
+						})
+						cancel()
+						assert.ErrorIs(t, err, context.DeadlineExceeded)
+					}
+					assert.Equal(t, want, runs, "%s in %s", spec, day.Month())
+				})
+			}
 		})
 	}
 }
