@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -66,6 +67,8 @@ var jobs = []job{
 	{healingJob, (*bench).healing, false, "time until replicas that lost their disks vote again"},
 	{serviceJob, (*bench).service, false, "1,200 clients that hold two million locks: idle, at rising rates, overloaded, and while replicas are killed"},
 	{mixJob, (*bench).mix, false, "only the rising rates of service, in shorter offers, for tuning; left out if service runs"},
+	{holdJob, (*bench).hold, false, "CPU cost of 1,200 idle clients with 24 strict locks each, and then with 24 fast ones too"},
+	{holdManyJob, (*bench).holdMany, false, "idle clients keep two million locks, of which 70 % are fast"},
 	{coldJob, (*bench).cold, false, "clients that all begin to use the fast tier at once, as after a deploy"},
 	{surgeJob, (*bench).surge, false, "300 clients that offer two and six times the peak rate"},
 	{zonesJob, (*bench).zones, false, "acquire latency with a round trip of 10 ms between the replicas"},
@@ -191,6 +194,14 @@ func (b *bench) turn(ctx context.Context, r row, o order) {
 		delete(b.running, r.System)
 		b.miss("", r.System, errors.New("ended after the failure above"))
 	}
+}
+
+// profileNamed returns the path of a processor profile, or "" if none is wanted.
+func (b *bench) profileNamed(parts ...string) string {
+	if b.profiles == "" {
+		return ""
+	}
+	return filepath.Join(b.profiles, strings.ReplaceAll(strings.Join(parts, "-"), " ", "-")+".pprof")
 }
 
 // note adds a row, or says why it is missing.

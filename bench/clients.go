@@ -20,6 +20,7 @@ type clientSystem struct {
 	nodes    []*quorumlock.Node
 	kept     []*quorumlock.Hold // one of each that was to keep some
 	keptFast []*quorumlock.Hold // the same, of the fast tier
+	taken    []*quorumlock.Hold // all that takeTurn took
 }
 
 // startClients connects o.Callers clients to the replicas at o.Members, some at a time.

@@ -7,6 +7,7 @@
 //	go run ./bench -json      an object a row, and the ratios at the end
 //	go run ./bench -job mix -rates 9000,18000 -held 100000   many clients, for tuning
 //	go run ./bench -job cold,surge,zones   clients that start together, overload, and replicas 10 ms apart
+//	go run ./bench -job hold,hold-many   clients that only hold locks
 //	go run ./bench -job thin      one caller in Python and one in Node, beside redis-py
 //	go run ./bench -job healing   replicas lose their disks and heal, in about two minutes
 //	go run ./bench -job busy-hold   busy holders keep their locks for ten minutes; only if named
@@ -22,7 +23,7 @@
 // Where to read: plan.go says how much is measured; quorumlock.go, etcd.go and
 // redis.go are the systems; pairs.go, latency.go, contended.go, linger.go, fast.go, kinds.go, overload.go,
 // cost.go, groups.go, memory.go, listing.go, idle.go, slots.go, thin.go, returns.go, service.go,
-// cold.go, surge.go, zones.go, deaths.go, healing.go, busy.go and pieces.go are the jobs.
+// hold.go, cold.go, surge.go, zones.go, deaths.go, healing.go, busy.go and pieces.go are the jobs.
 package main
 
 import (
@@ -113,6 +114,7 @@ func (s *settings) plan() plan {
 		p.rates, p.rate = s.rates, min(slices.Max(s.rates), wantOperations)
 	}
 	p.limit, p.offer, p.mixOffer = cmp.Or(s.limit, p.limit), cmp.Or(s.offer, p.offer), cmp.Or(s.offer, p.mixOffer)
+	p.hold = cmp.Or(s.offer, p.hold)
 	p.kept, p.clients = cmp.Or(s.held, p.kept), cmp.Or(s.clients, p.clients)/p.crowds*p.crowds
 	return p
 }
@@ -131,9 +133,9 @@ func run(args []string, stdout, stderr io.Writer) int {
 	flags.Func("callers", "run the pairs job with these `numbers` of callers, divided by commas", numbersIn(&s.callers, 1, overloaded))
 	flags.Func("limit", "stop after this `duration` without compilation, and report the rest as missing", positive(&s.limit))
 	flags.Func("rates", "in the jobs service and mix, offer these `numbers` of operations a second, divided by commas", numbersIn(&s.rates, 100, 1_000_000))
-	flags.Func("held", "in the jobs service and mix, hold this `number` of locks (default 2000000)", numberIn(&s.held, 1, 10*wantLocks))
-	flags.Func("clients", "in the jobs service and mix, run this `number` of clients (default 1200)", numberIn(&s.clients, 4, 10_000))
-	flags.Func("offer", "offer each rate for this `duration` (default 5s in the job service, 2s in mix)", positive(&s.offer))
+	flags.Func("held", "in the jobs service, mix and hold-many, hold this `number` of locks (default 2000000)", numberIn(&s.held, 1, 10*wantLocks))
+	flags.Func("clients", "in the jobs service, mix, hold, hold-many and cold, run this `number` of clients (default 1200)", numberIn(&s.clients, 4, 10_000))
+	flags.Func("offer", "offer each rate for this `duration` (default 5s in the job service, 2s in mix); stay idle for it in hold (default 10s), and twice as long in hold-many", positive(&s.offer))
 	switch err := flags.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
 		return exitOK

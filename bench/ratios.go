@@ -43,6 +43,7 @@ func (rs *rows) figures() (fs []figure) {
 	fs = append(fs, rs.returnFigures()...)
 	fs = append(fs, rs.healingFigures()...)
 	fs = append(fs, rs.serviceFigures()...)
+	fs = append(fs, rs.holdFigures()...)
 	fs = append(fs, rs.coldFigures()...)
 	fs = append(fs, rs.surgeFigures()...)
 	fs = append(fs, rs.zoneFigures()...)

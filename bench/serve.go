@@ -93,11 +93,12 @@ func (h *host) do(ctx context.Context, o order, r *reply) error {
 	return fmt.Errorf("unknown order")
 }
 
-// timedOrders are the orders to a whole system whose reply has the time of each call, by name.
+// timedOrders are the orders to a whole system whose reply has more than values, such as the time of each call, by name.
 var timedOrders = map[string]func(ctx context.Context, s system, o order, r *reply) error{
 	"offer":     offerTurn,
 	"connect":   connectTurn,
 	"first use": firstUseTurn,
+	"take":      takeTurn,
 }
 
 // systemOrders are the orders to a whole system, by name.
@@ -119,6 +120,7 @@ var systemOrders = map[string]func(ctx context.Context, s system, o order, value
 	"keep fast":     keepFastTurn,
 	"sessions":      sessionsTurn,
 	"weigh clients": weighTurn,
+	"count taken":   countTakenTurn,
 }
 
 func writeProfile(path string) (stop func(), err error) {
