@@ -42,9 +42,10 @@ type order struct {
 	Profile string            `json:",omitempty"`
 	Delay   time.Duration     `json:",omitempty"` // the round trip between two members of a cluster
 
-	At       time.Time     `json:",omitzero"`  // when Warm begins, so that processes measure the same window
-	Deadline time.Duration `json:",omitempty"` // of each acquire of an offer
-	Tail     tail          `json:",omitzero"`
+	At         time.Time     `json:",omitzero"`  // when Warm begins, so that processes measure the same window
+	Deadline   time.Duration `json:",omitempty"` // of each acquire of an offer
+	TimeWarmUp bool          `json:",omitempty"` // an offer reports the acquires of Warm too
+	Tail       tail          `json:",omitzero"`
 }
 
 // profiled is an order to one of several processes, whose profiles go to files of their own.
@@ -61,6 +62,8 @@ type reply struct {
 	Text   string             `json:",omitempty"`
 	Times  []time.Duration    `json:",omitempty"` // what each acquire took
 	Fast   []time.Duration    `json:",omitempty"` // and each of the fast tier
+
+	WarmUp, WarmUpFast []time.Duration `json:",omitempty"` // as Times and Fast, before the measured window
 
 	Refused   []time.Duration `json:",omitempty"` // what each refusal with ErrBusy took
 	Intervals []interval      `json:",omitempty"`

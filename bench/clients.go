@@ -221,6 +221,7 @@ func (all crowd) ask(ctx context.Context, o order) (sum reply, err error) {
 			defer mu.Unlock()
 			err = errors.Join(err, failed)
 			sum.Times, sum.Fast = append(sum.Times, r.Times...), append(sum.Fast, r.Fast...)
+			sum.WarmUp, sum.WarmUpFast = append(sum.WarmUp, r.WarmUp...), append(sum.WarmUpFast, r.WarmUpFast...)
 			sum.Refused = append(sum.Refused, r.Refused...)
 			for i, counts := range r.Intervals {
 				sum.Intervals = addInterval(sum.Intervals, i, counts)

@@ -40,11 +40,10 @@ func (b *bench) coldClients(ctx context.Context, c *cluster) error {
 	}
 	// The measured window of an offer begins after one second.
 	mix := amount{b.plan.coldRate, fastShare}
-	if _, err := b.offered(ctx, s, trial{amount: mix, event: coldStart, length: 2 * b.plan.offer}); err != nil {
-		return err
-	}
-	if _, err := b.steady(ctx, s, mix); err != nil {
-		return err
+	for _, event := range []string{coldStart, undisturbed} {
+		if _, err := b.offered(ctx, s, trial{amount: mix, event: event, length: 2 * b.plan.offer, timeWarmUp: true}); err != nil {
+			return err
+		}
 	}
 	if _, err := clients.ask(ctx, order{Do: "first use", Callers: s.row.Callers}); err != nil {
 		return err
@@ -61,6 +60,21 @@ func (b *bench) coldClients(ctx context.Context, c *cluster) error {
 	}
 	b.note(r, err)
 	return nil
+}
+
+// coldToWarm compares the row of a cold start with the same load right afterwards, for each tier.
+func (rs *rows) coldToWarm(r *row, a amount) (fs []figure) {
+	for _, tier := range []struct{ name, prefix string }{{"strict", ""}, {"fast", ofFast}} {
+		cold, warm := r.key(), r.key()
+		cold.where, warm.where = tier.prefix+r.Where, tier.prefix+a.during(undisturbed)
+		name, what := "cold_"+tier.name+"_p99", fmt.Sprintf("%s acquire p99, %d clients, %s", tier.name, r.Callers, coldStart)
+		rs.over(&fs, name+"_vs_warm", what+", after the first second, to warm", cold, "p99_ms", warm, "p99_ms", most(2))
+		const whole = "with_warm_up_p99_ms"
+		name, what = name+"_with_first_second", what+", with the first second"
+		fs = rs.plain(fs, name+"_ms", what, "ms", cold, whole, nil)
+		rs.over(&fs, name+"_vs_warm", what+", to warm", cold, whole, warm, whole, nil)
+	}
+	return fs
 }
 
 func (rs *rows) coldFigures() (fs []figure) {
@@ -80,6 +94,8 @@ func (rs *rows) coldFigures() (fs []figure) {
 				r.key(), "slowest_second_share", least(sustainedShare))
 			fs = rs.plain(fs, "cold_p99_ms", "acquire p99 after the first second, "+what, "ms", r.key(), "p99_ms", nil)
 			fs = rs.plain(fs, "cold_sessions_lost", "sessions lost, "+what, "sessions", r.key(), "sessions_lost", most(0))
+			fs = rs.plain(fs, "cold_first_second_errors", "errors in the first second, "+what, "", r.key(), "warm_up_errors", most(0))
+			fs = append(fs, rs.coldToWarm(r, a)...)
 		case isLoad:
 			redis := key{coldJob, connectionsName, r.Callers, 0, amount{rate: a.rate}.during(undisturbed)}
 			rs.over(&fs, "cold_busiest_cpu_vs_redis", "processor time an operation, busiest replica, to Redis's server, "+what,

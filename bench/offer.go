@@ -63,6 +63,9 @@ type offerTally struct {
 	lastErr               error
 	intervals             []interval
 	seconds               []second // only in the sum of all workers
+
+	warmUp, warmUpFast []time.Duration // before the window, with order.TimeWarmUp
+	warmUpErrors       int
 }
 
 // runOffer offers o.Rate operations a second from o.At on: for o.Warm, for the measured o.For, and then o.Tail.
@@ -120,6 +123,9 @@ func (f *offer) pair(ctx context.Context, a arrival, t *offerTally) {
 			f.countDone(t, time.Now())
 		}
 	}
+	if f.TimeWarmUp && !a.at.After(f.from) {
+		t.countWarmUp(a, took, err)
+	}
 	if !f.measured(a.at) {
 		return
 	}
@@ -169,7 +175,21 @@ func (f *offer) countDone(t *offerTally, at time.Time) {
 	}
 }
 
+func (t *offerTally) countWarmUp(a arrival, took time.Duration, err error) {
+	if a.fast {
+		t.warmUpFast = append(t.warmUpFast, took)
+	} else {
+		t.warmUp = append(t.warmUp, took)
+	}
+	if err != nil {
+		t.warmUpErrors++
+		t.lastErr = err
+	}
+}
+
 func (t *offerTally) add(other *offerTally) {
+	t.warmUp, t.warmUpFast = append(t.warmUp, other.warmUp...), append(t.warmUpFast, other.warmUpFast...)
+	t.warmUpErrors += other.warmUpErrors
 	t.strict, t.fast, t.refused = append(t.strict, other.strict...), append(t.fast, other.fast...), append(t.refused, other.refused...)
 	t.due, t.done = t.due+other.due, t.done+other.done
 	t.timedOut, t.errors = t.timedOut+other.timedOut, t.errors+other.errors
@@ -207,6 +227,9 @@ func offerTurn(ctx context.Context, s system, o order, r *reply) error {
 	r.Times, r.Fast, r.Refused, r.Intervals, r.Seconds = t.strict, t.fast, t.refused, t.intervals, t.seconds
 	r.Values["operations_per_s"], r.Values["due_per_s"] = float64(t.done)/o.For.Seconds(), float64(t.due)/o.For.Seconds()
 	r.Values["errors"] = float64(t.errors)
+	if o.TimeWarmUp {
+		r.WarmUp, r.WarmUpFast, r.Values["warm_up_errors"] = t.warmUp, t.warmUpFast, float64(t.warmUpErrors)
+	}
 	if o.Deadline > 0 {
 		r.Values["refused"], r.Values["timed_out"] = float64(len(t.refused)), float64(t.timedOut)
 	}

@@ -50,10 +50,11 @@ type stage struct {
 // A trial is one offer of a load.
 type trial struct {
 	amount
-	event    string
-	length   time.Duration
-	deadline time.Duration // of each acquire, if any
-	tail     tail
+	event      string
+	length     time.Duration
+	deadline   time.Duration // of each acquire, if any
+	tail       tail
+	timeWarmUp bool
 	// disturb, if not nil, is called at the start of the measured window. It may add to the values of the row, and
 	// returns after what time the recovery begins.
 	disturb func(values map[string]float64) (time.Duration, error)
@@ -83,7 +84,7 @@ func (b *bench) steady(ctx context.Context, s stage, a amount) (outcome, error) 
 
 // offered offers a load for a while, and notes its rows.
 func (b *bench) offered(ctx context.Context, s stage, t trial) (outcome, error) {
-	o := order{Do: "offer", Callers: s.row.Callers, Rate: t.rate, Fast: t.fast, Deadline: t.deadline, Tail: t.tail,
+	o := order{Do: "offer", Callers: s.row.Callers, Rate: t.rate, Fast: t.fast, Deadline: t.deadline, Tail: t.tail, TimeWarmUp: t.timeWarmUp,
 		At: soon(), Warm: min(t.length/4, time.Second), For: t.length, Profile: b.profile(s.row.System, "clients", t.amount, t.event)}
 	r := s.row
 	r.Job, r.Where, r.Values = cmp.Or(r.Job, serviceJob), t.during(t.event), make(map[string]float64)
@@ -185,6 +186,10 @@ func (b *bench) noteOffer(r row, got reply) (result outcome) {
 		spread(r.Values, "", got.Times)
 		r.Values["max_ms"] = ms(slices.Max(got.Times))
 	}
+	_, timedWarmUp := r.Values["warm_up_errors"]
+	if timedWarmUp {
+		spread(r.Values, "with_warm_up_", slices.Concat(got.WarmUp, got.Times))
+	}
 	spread(r.Values, "refused_", got.Refused)
 	result.sustained = r.Values["done_share"] >= sustainedShare && r.Values["errors"] == 0
 	result.quick = result.sustained && reading(r.Values, "p99_ms") <= wantP99
@@ -199,6 +204,9 @@ func (b *bench) noteOffer(r row, got reply) (result outcome) {
 		r.Where, r.Note = ofFast+r.Where, ""
 		r.Values = map[string]float64{"max_ms": ms(slices.Max(got.Fast)), "errors": r.Values["errors"]} // of both tiers
 		spread(r.Values, "", got.Fast)
+		if timedWarmUp {
+			spread(r.Values, "with_warm_up_", slices.Concat(got.WarmUpFast, got.Fast))
+		}
 		result.quick = result.quick && r.Values["p99_ms"] <= wantFastP99
 		b.note(r, nil)
 	}
