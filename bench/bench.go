@@ -62,6 +62,7 @@ var jobs = []job{
 	{listingJob, (*bench).listing, false, "time to read all locks page by page"},
 	{processesJob, (*bench).processes, false, "cost of an idle replica and of a lock; failover after the leader or a holder is killed"},
 	{slotsJob, (*bench).slots, false, "idle cost and memory of the fast tier; the pause when a slot's owner shuts down"},
+	{instancesJob, (*bench).instances, false, "callers in five processes with Discover, with Peers, and with one Redis; the cost of an idle instance"},
 	{thinJob, (*bench).thin, false, "one caller in Python and one in Node, beside redis-py; needs node, redis-server and python3-redis"},
 	{returnJob, (*bench).returns, false, "the pause in grants when a replica returns far behind"},
 	{healingJob, (*bench).healing, false, "time until replicas that lost their disks vote again"},
@@ -172,6 +173,14 @@ func (b *bench) stopSystems() {
 	}
 	ends.Wait()
 	clear(b.running)
+}
+
+// stopSystem ends a system, if it runs.
+func (b *bench) stopSystem(name string) {
+	if c := b.running[name]; c != nil {
+		c.end()
+		delete(b.running, name)
+	}
 }
 
 // has tells whether a system is to be measured.

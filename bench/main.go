@@ -8,6 +8,7 @@
 //	go run ./bench -job mix -rates 9000,18000 -held 100000   many clients, for tuning
 //	go run ./bench -job cold,surge,zones   clients that start together, overload, and replicas 10 ms apart
 //	go run ./bench -job hold,hold-many   clients that only hold locks
+//	go run ./bench -job instances   five processes with Discover, beside Peers and Redis
 //	go run ./bench -job thin      one caller in Python and one in Node, beside redis-py
 //	go run ./bench -job healing   replicas lose their disks and heal, in about two minutes
 //	go run ./bench -job busy-hold   busy holders keep their locks for ten minutes; only if named
@@ -22,7 +23,7 @@
 //
 // Where to read: plan.go says how much is measured; quorumlock.go, etcd.go and
 // redis.go are the systems; pairs.go, latency.go, contended.go, linger.go, fast.go, kinds.go, overload.go,
-// cost.go, groups.go, memory.go, listing.go, idle.go, slots.go, thin.go, returns.go, service.go,
+// cost.go, groups.go, memory.go, listing.go, idle.go, slots.go, instances.go, thin.go, returns.go, service.go,
 // hold.go, cold.go, surge.go, zones.go, deaths.go, healing.go, busy.go and pieces.go are the jobs.
 package main
 
@@ -108,7 +109,7 @@ func (s *settings) plan() plan {
 		p = shortPlan()
 	}
 	if s.callers != nil {
-		p.callers, p.callersSet = s.callers, true
+		p.callers, p.instanceCallers, p.callersSet = s.callers, s.callers, true
 	}
 	if s.rates != nil {
 		p.rates, p.rate = s.rates, min(slices.Max(s.rates), wantOperations)
@@ -130,7 +131,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	flags.StringVar(&s.systems, "systems", "", "measure only these `systems`, divided by commas: "+strings.Join(systemNames, ", "))
 	flags.StringVar(&s.dir, "dir", "", "keep the data under this `directory` while it runs (default: the system's for temporary files)")
 	flags.StringVar(&s.profiles, "cpuprofile", "", "write processor profiles of quorumlock's turns to this `directory`")
-	flags.Func("callers", "run the pairs job with these `numbers` of callers, divided by commas", numbersIn(&s.callers, 1, overloaded))
+	flags.Func("callers", "run the jobs pairs and instances with these `numbers` of callers, divided by commas", numbersIn(&s.callers, 1, overloaded))
 	flags.Func("limit", "stop after this `duration` without compilation, and report the rest as missing", positive(&s.limit))
 	flags.Func("rates", "in the jobs service and mix, offer these `numbers` of operations a second, divided by commas", numbersIn(&s.rates, 100, 1_000_000))
 	flags.Func("held", "in the jobs service, mix and hold-many, hold this `number` of locks (default 2000000)", numberIn(&s.held, 1, 10*wantLocks))

@@ -14,4 +14,5 @@ var peers = map[string]func(ctx context.Context, o order) (system, error){
 
 	redisServerName: startRedis,
 	connectionsName: startConnections,
+	sharedRedisName: startRedisClient,
 }

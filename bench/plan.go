@@ -56,6 +56,8 @@ type plan struct {
 	applies      string
 	watched      string // how many pairs are applied while some watch
 	once         string // how often the benchmarks of snapshots are run
+
+	instanceCallers []int // in five processes together
 }
 
 // wantLocks is the number of locks that the goals speak of.
@@ -74,6 +76,7 @@ func fullPlan() plan {
 		busy:    fullBusyPlan(),
 		healing: fullHealingPlan(),
 		applies: "1s", watched: "1000000x", once: "2x", listed: []int{20_000, 200_000, wantLocks},
+		instanceCallers: []int{fewInstanceCallers, goalCallers},
 	}
 }
 
@@ -92,6 +95,7 @@ func shortPlan() plan {
 		busy:    shortBusyPlan(),
 		healing: shortHealingPlan(),
 		applies: "200000x", watched: "100000x", once: "1x", listed: []int{2000, 20_000},
+		instanceCallers: []int{fewInstanceCallers, goalCallers},
 	}
 }
 

@@ -110,3 +110,12 @@ func TestDescriptorsPerClientHaveBothBounds(t *testing.T) {
 		require.Regexp(t, want, printedGoals(serviceRow(restAfterMix, map[string]float64{"descriptors_per_client": n})))
 	}
 }
+
+func TestZonesCompareTheP99WithEtcd(t *testing.T) {
+	light := func(system string, p99 float64) row {
+		return row{Job: zonesJob, System: system, Where: zonePlace(atLeader, lightZoneRate), Values: map[string]float64{"p50_ms": 12, "p99_ms": p99}}
+	}
+	printed := printedGoals(light(quorumlockName, 40), light(etcdName, 20))
+	require.Contains(t, printed, "to etcd 2 at most 1 MISSED")
+	require.Equal(t, 1, strings.Count(printed, "at most"), "the goal of the p50 is for the full load")
+}

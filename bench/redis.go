@@ -74,8 +74,7 @@ func startRedis(ctx context.Context, o order) (system, error) {
 		return s, nil
 	}
 	if o.System == rueidisName {
-		s.rueidis, err = rueidis.NewClient(rueidis.ClientOption{InitAddress: addresses, DisableCache: true,
-			PipelineMultiplex: redisConns, MaxFlushDelay: redisFlushDelay})
+		s.rueidis, err = newRueidis(addresses[0])
 	} else {
 		s.goredis = goredis.NewClient(&goredis.Options{Addr: addresses[0], PoolSize: redisPool})
 		err = s.goredis.Ping(ctx).Err()
@@ -86,6 +85,24 @@ func startRedis(ctx context.Context, o order) (system, error) {
 	}
 	return s, nil
 }
+
+func newRueidis(address string) (rueidis.Client, error) {
+	return rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{address}, DisableCache: true,
+		PipelineMultiplex: redisConns, MaxFlushDelay: redisFlushDelay})
+}
+
+// A redisClient is a redisSystem whose server, at order.Web, belongs to another process.
+type redisClient struct{ system }
+
+func startRedisClient(_ context.Context, o order) (system, error) {
+	c, err := newRueidis(o.Web)
+	return redisClient{&redisSystem{rueidis: c}}, err
+}
+
+func (redisClient) about() string {
+	return "one Redis, no persistence; five processes with a rueidis client each"
+}
+func (redisClient) stop() {}
 
 // launch starts the server and waits until it says that it listens.
 func (s *redisSystem) launch(ctx context.Context, cmd *exec.Cmd) (err error) {

@@ -115,6 +115,9 @@ var systemOrders = map[string]func(ctx context.Context, s system, o order, value
 	"heap":      heapTurn,
 	"cost":      costTurn,
 	"rest":      restTurn,
+	"join":      joinTurn,
+	"role":      roleTurn,
+	"own pairs": ownPairsTurn,
 
 	"keep":          keepTurn,
 	"keep fast":     keepFastTurn,

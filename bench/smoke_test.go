@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -227,8 +228,58 @@ func TestRedisConnectionsSmoke(t *testing.T) {
 	}
 }
 
+// The parts mostly wait, for example 10 s for a new cluster with Discover, so they overlap whatever -parallel is.
 func TestScaleSmoke(t *testing.T) {
 	t.Parallel()
+	var parts sync.WaitGroup
+	for name, part := range map[string]func(*testing.T){"load": loadSmoke, "hold": holdSmoke, "instances": instancesSmoke} {
+		parts.Go(func() { t.Run(name, part) })
+	}
+	parts.Wait()
+}
+
+func holdSmoke(t *testing.T) {
+	b := tiny(t, []string{quorumlockName}, holdJob, holdManyJob)
+	b.plan.clients, b.plan.kept, b.plan.hold = 4, 43, 100*time.Millisecond
+	var err error
+	b.built.lean.path, err = os.Executable()
+	require.NoError(t, err)
+	b.run(t.Context())
+	require.Empty(t, b.missing)
+	require.Empty(t, b.rows.invalid)
+	figures := b.rows.figures()
+	require.Len(t, b.rows.list, 3)
+	for _, r := range b.rows.list {
+		require.Equal(t, r.Note != "", r.Values["locks_not_taken"] > 0, "a lock is taken, or the row says why not: %v", r)
+		require.Less(t, r.Values["locks_not_taken"], float64(r.Locks), r.Note)
+	}
+	require.Zero(t, figureOf(figures, "hold_strict_locks_lost").value)
+	require.NotNil(t, figureOf(figures, "hold_many_locks_lost"))
+	if _, ok := processorTime(); ok {
+		require.Positive(t, figureOf(figures, "hold_cpu_vs_strict").value)
+	}
+}
+
+func instancesSmoke(t *testing.T) {
+	b := tiny(t, []string{quorumlockName}, instancesJob)
+	b.plan.instanceCallers, b.plan.idle, b.plan.turn, b.plan.lone = []int{3}, 50*time.Millisecond, 50*time.Millisecond, 50*time.Millisecond
+	want := []string{"strict_3_vs_peers", "fast_3_vs_peers", "strict_leader_p50_ms", "fast_follower_p99_ms"}
+	if _, err := exec.LookPath("redis-server"); err == nil {
+		b.systems, want = append(b.systems, rueidisName), append(want, "fast_3_vs_redis")
+	}
+	if _, ok := processorTime(); ok {
+		want = append(want, "idle_leader_cpu_percent", "idle_follower_cpu_percent")
+	}
+	b.run(t.Context())
+	require.Empty(t, b.missing)
+	for _, name := range want {
+		f := figureOf(b.rows.figures(), "instances_"+name)
+		require.NotNil(t, f, name)
+		require.Positive(t, f.value, name)
+	}
+}
+
+func loadSmoke(t *testing.T) {
 	b := tiny(t, []string{quorumlockName}, coldJob, surgeJob, zonesJob)
 	b.plan.clients, b.plan.surgeClients, b.plan.offer, b.plan.mixOffer, b.plan.recovery = 10, 4, 500*time.Millisecond, 500*time.Millisecond, 200*time.Millisecond
 	b.plan.coldRate, b.plan.surgeRates, b.plan.zoneRate = 200, []float64{200}, 100
@@ -238,7 +289,8 @@ func TestScaleSmoke(t *testing.T) {
 	b.run(t.Context())
 	require.Empty(t, b.missing)
 	figures := b.rows.figures()
-	for _, name := range []string{"cold_slowest_second_share", "cold_sessions_lost", "surge_6x_vs_peak", "surge_6x_fast_locks_lost", "surge_connect_errors"} {
+	for _, name := range []string{"cold_slowest_second_share", "cold_sessions_lost", "surge_6x_vs_peak", "surge_6x_fast_locks_lost", "surge_connect_errors",
+		"surge_connect_fast_locks_lost", "cold_strict_p99_vs_warm", "cold_fast_p99_vs_warm", "cold_fast_p99_with_first_second_ms"} {
 		require.NotNil(t, figureOf(figures, name), name)
 	}
 	require.GreaterOrEqual(t, figureOf(figures, "zones_p50_leader_quorumlock").value, 1.0, "an acquire crosses the delay")

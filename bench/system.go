@@ -52,7 +52,7 @@ type locker interface {
 	lock(ctx context.Context, name string) (unlock func(ctx context.Context) error, err error)
 }
 
-// startSystem starts a system and returns when it grants locks.
+// startSystem starts a system and returns when it grants locks, unless it is one process of several.
 func startSystem(ctx context.Context, o order) (system, error) {
 	const limit = 30 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, limit)
@@ -62,6 +62,9 @@ func startSystem(ctx context.Context, o order) (system, error) {
 	}
 	if o.System == clientsName {
 		return startClients(ctx, o)
+	}
+	if o.System == discoverName || o.System == peersName {
+		return startInstance(o)
 	}
 	if o.System == tripsName {
 		return startTrips(ctx, o)

@@ -15,36 +15,59 @@ const zoneRoundTrip = 10 * time.Millisecond
 // idleZoneRate is a number of acquires a second at which they seldom overlap.
 const idleZoneRate = 20
 
+// lightZoneRate is one that both systems sustain, so that their p99 can be compared.
+const lightZoneRate = 400
+
 func (b *bench) zones(ctx context.Context) {
-	for _, name := range []string{quorumlockName, etcdName} {
+	defer b.stopSystems()
+	systems := []string{quorumlockName, etcdName}
+	for _, name := range systems {
 		if !b.has(name) {
 			continue
 		}
-		if err := b.zonesOf(ctx, name); err != nil {
+		c, err := b.launch(ctx, name, zonesJob+"-"+name, order{Delay: zoneRoundTrip})
+		if err != nil {
 			b.miss(zonesJob, name, err)
+			continue
 		}
+		b.running[name] = c
+	}
+	for _, name := range systems {
+		b.zoneTurns(ctx, name, idleZoneRate, b.plan.offer*3/5, atLeader, atFollower)
+	}
+	for range b.plan.rounds {
+		for _, name := range systems {
+			b.zoneTurns(ctx, name, lightZoneRate, b.plan.offer, atLeader)
+		}
+	}
+	// The full load comes last, since a system may be slow for a while after a load that it did not sustain.
+	for _, name := range systems {
+		b.zoneTurns(ctx, name, b.plan.zoneRate, b.plan.offer*3/5, atLeader, atFollower)
+		b.stopSystem(name)
 	}
 }
 
-func (b *bench) zonesOf(ctx context.Context, system string) error {
-	c, err := b.launch(ctx, system, zonesJob+"-"+system, order{Delay: zoneRoundTrip})
-	if err != nil {
-		return err
+// zoneTurns offers rate acquires a second at each place. It stops a system that fails.
+func (b *bench) zoneTurns(ctx context.Context, system string, rate float64, length time.Duration, places ...string) {
+	c := b.running[system]
+	if c == nil {
+		return
 	}
-	defer c.end()
-	// Both idle turns come first, since a system may be slow for a while after a load that it did not sustain.
-	for _, rate := range []float64{idleZoneRate, b.plan.zoneRate} {
-		for _, where := range []string{atLeader, atFollower} {
-			r := row{Job: zonesJob, System: system, Where: zonePlace(where, rate)}
-			got, err := c.ask(ctx, order{Do: "offer", Where: where, Callers: fewCallers, Rate: 2 * rate, Warm: b.plan.offer / 5, For: b.plan.offer * 3 / 5})
-			if err != nil {
-				return fmt.Errorf("%s: %w", r.Where, err)
-			}
-			r.Values = got.Values
-			b.noteOffer(r, got)
+	for _, where := range places {
+		r := row{Job: zonesJob, System: system, Where: zonePlace(where, rate)}
+		o := order{Do: "offer", Where: where, Callers: fewCallers, Rate: 2 * rate, Warm: b.plan.offer / 5, For: length}
+		if system == quorumlockName {
+			o.Profile = b.profileNamed(zonesJob, where, fmt.Sprint(rate))
 		}
+		got, err := c.ask(ctx, o)
+		if err != nil {
+			b.miss(zonesJob, system, fmt.Errorf("%s: %w", r.Where, err))
+			b.stopSystem(system)
+			return
+		}
+		r.Values = got.Values
+		b.noteOffer(r, got)
 	}
-	return nil
 }
 
 func zonePlace(where string, rate float64) string {
@@ -52,6 +75,7 @@ func zonePlace(where string, rate float64) string {
 }
 
 func (rs *rows) zoneFigures() (fs []figure) {
+	light := zonePlace(atLeader, lightZoneRate)
 	goals := map[string]*goal{atLeader: most(1.5), atFollower: most(2.5)}
 	for _, r := range rs.of(zonesJob) {
 		p50, ok := rs.value(r.key(), "p50_ms")
@@ -59,12 +83,14 @@ func (rs *rows) zoneFigures() (fs []figure) {
 			continue
 		}
 		f := figure{what: fmt.Sprintf("acquire p50, %s, at the %s", r.System, r.Where), value: p50 / ms(zoneRoundTrip), unit: "round trips"}
-		if where, _, _ := strings.Cut(r.Where, ","); r.Where != zonePlace(where, idleZoneRate) {
+		if where, _, _ := strings.Cut(r.Where, ","); r.Where != zonePlace(where, idleZoneRate) && r.Where != light {
 			if f.key = "zones_p50_" + where + "_" + r.System; r.System == quorumlockName {
 				f.goal, f.callsFailed = goals[where], rs.timesFailedCalls(r.key(), "p50_ms")
 			}
 		}
 		fs = append(fs, f)
 	}
+	rs.over(&fs, "zones_p99_leader_vs_etcd", "acquire p99 at the "+light+", to etcd",
+		key{zonesJob, quorumlockName, 0, 0, light}, "p99_ms", key{zonesJob, etcdName, 0, 0, light}, "p99_ms", most(1))
 	return fs
 }
