@@ -16,6 +16,8 @@ var instanceChecks = []namedCheck{
 	{"pauses are short", (*checker).pausesAreShort},
 	{"runs are not skipped", (*checker).runsAreNotSkipped},
 	{"good pods keep their locks", (*checker).goodPodsKeepTheirLocks},
+	{"no overload", (*checker).noOverload},
+	{"no false outage", (*checker).noFalseOutage},
 	{"progress", (*checker).progress},
 	{"surprise", (*checker).noSurprises},
 }

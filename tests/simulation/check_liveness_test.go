@@ -148,7 +148,8 @@ func (k *checker) noRefusalWithoutHolder() {
 
 // noLossWithoutFault: a hold is lost, or arrives with its lease over, only after a fault. A new leader, a broken connection and
 // a failing name server are none, nor is the end of another replica for a replica's strict holds, nor are one or two ill replicas
-// for those of anybody else. Nor is a clean Shutdown, while a majority remains.
+// for those of anybody else. Nor is a clean Shutdown, while a majority remains, nor for an idle holder one failed follower
+// that does not own the slot.
 func (k *checker) noLossWithoutFault() {
 	for _, c := range k.Claims {
 		if c.Outcome != lost && c.Outcome != lapsed || k.forcedBy(c, c.Until) || k.hitByLateRelease(c) {
@@ -159,6 +160,8 @@ func (k *checker) noLossWithoutFault() {
 			harmless = append(harmless, stopReplica)
 		} else if !c.fast() {
 			harmless = append(harmless, illReplicas)
+		} else if c.Idle && k.oneFollowerFailed(c.Until-k.Plan.atMost(c.TTL), c.Until) {
+			harmless = append(harmless, stopReplica, illReplicas)
 		}
 		// Without numbers, one forced hold stops the renewals of the whole session.
 		doubted := k.kind(c) == kindUnnumbered && slices.ContainsFunc(k.Forces, func(f *Force) bool {
@@ -172,6 +175,17 @@ func (k *checker) noLossWithoutFault() {
 			k.report("%v", c)
 		}
 	}
+}
+
+// oneFollowerFailed reports whether one replica stopped or was ill in a span, and nothing else changed: no leader, and no link.
+func (k *checker) oneFollowerFailed(from, to moment) bool {
+	n := make(map[feature]int)
+	for _, f := range k.Faults {
+		if f.From <= to && f.To >= from {
+			n[f.Kind]++
+		}
+	}
+	return n[stopReplica]+n[illReplicas] == 1 && n[newLeader]+n[breakLink] == 0
 }
 
 // excused is disturbed for the loss of a claim. A clean Shutdown is no fault, and neither is the loss of a slot that it causes.

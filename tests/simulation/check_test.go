@@ -35,6 +35,8 @@ var checks = []namedCheck{
 	{"no loss without a fault", (*checker).noLossWithoutFault},
 	{"Shutdown succeeds", (*checker).shutdownSucceeds},
 	{"a replica without a quorum says so", (*checker).cutOffReplicaSaysSo},
+	{"no overload", (*checker).noOverload},
+	{"no false outage", (*checker).noFalseOutage},
 	{"progress", (*checker).progress},
 	{"strangers do no harm", (*checker).strangersDoNoHarm},
 	{"recovery", (*checker).recovery},
@@ -54,7 +56,7 @@ type checker struct {
 	found    []violation
 }
 
-func check(h *History) []violation {
+func newChecker(h *History) *checker {
 	k := &checker{History: h, lives: map[string]*Life{}, byName: map[string][]*Claim{}, requests: map[string][]*Request{}}
 	for _, l := range h.Lives {
 		k.lives[l.Name] = l
@@ -68,6 +70,11 @@ func check(h *History) []violation {
 	for _, r := range h.Requests {
 		k.requests[r.Life] = append(k.requests[r.Life], r)
 	}
+	return k
+}
+
+func check(h *History) []violation {
+	k := newChecker(h)
 	applicable := instanceChecks
 	if !h.Plan.has(discovery) {
 		applicable = checks

@@ -527,6 +527,27 @@ var badHistories = []struct {
 		runs[1].misses(45, 60)
 		return func() { runs[0].misses(45, 60) }
 	}},
+	{"no overload", "ErrBusy during a fault", func(s sketch) func() {
+		s.fault(cut, 1, 5)
+		s.Calls = []APICall{{Life: string(kindClient), From: at(2), To: at(2), Overload: true}}
+		return func() { s.Calls[0].Overload = false }
+	}},
+	{"no false outage", "ErrNoQuorum after the settling time", func(s sketch) func() {
+		s.fault(cut, 1, 5)
+		s.Calls = []APICall{{Life: string(kindClient), From: at(7.1), To: at(8), NoQuorum: true}}
+		return func() { s.Calls[0].From = at(6.9) }
+	}},
+	{"no false outage", "ErrNoQuorum among healthy instances", func(s sketch) func() {
+		s.Plan.Features, s.Polls = []feature{discovery}, []*Poll{{From: at(5), To: at(9)}}
+		s.Calls = []APICall{{Life: string(kindClient), From: at(7.1), To: at(8), NoQuorum: true}}
+		return func() { s.Polls[0].From = at(6) }
+	}},
+	{"no loss without a fault", "an idle hold beside an ill follower", func(s sketch) func() {
+		c := s.hold(kindClient, "fast/a", 1, 1, 8)
+		c.Idle, c.Outcome = true, lost
+		s.fault(illReplicas, 4, 20)
+		return func() { s.fault(slotLost, 4, 14) }
+	}},
 	{"surprise", "an unexpected error", func(s sketch) func() {
 		s.Surprises = []string{"taken over"}
 		return func() { s.Surprises = nil }

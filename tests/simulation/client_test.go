@@ -23,6 +23,7 @@ import (
 type client struct {
 	way      *lab.Route
 	buffers  simtest.Backpressure
+	breaker  breaker
 	replaced bool // another life has connected with its identity; the world's mutex guards it
 
 	mu    sync.Mutex // held while it dials
@@ -156,7 +157,11 @@ func (w *world) dial(ctx context.Context, l *life, turn int) (link.Stream, error
 	defer c.mu.Unlock()
 	c.way.SetReachable(w.nextAddress(l, turn))
 	c.turns[turn]++
-	return c.buffers.Wrap(c.way.Dial)(ctx)
+	s, err := c.buffers.Wrap(c.way.Dial)(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return breakingStream{s, &c.breaker}, nil
 }
 
 // nextAddress returns where the next link of a client goes. The client's mutex is held.

@@ -74,6 +74,14 @@ func (w *world) happen(e Event) {
 		w.withOne(d, func(p *process) { w.takeOver(e, d, p) }, kindIdentity)
 	case breakLink, badLink:
 		w.withOne(d, func(p *process) { w.disturbLinks(e, d, p) }, kindClient, kindIdentity)
+	case bursts:
+		if l := w.anyLiving(d, kindReplica, kindClient); l != nil {
+			w.burst(d, l, bursts, func() {})
+		}
+	case longerPath:
+		w.withOne(d, func(p *process) { w.lengthenPath(d, p) }, kindClient)
+	case earlyBreak:
+		w.withOne(d, func(p *process) { w.breakEarly(d, p) }, kindClient)
 	case fullLink:
 		w.withOne(d, func(p *process) { w.fillLink(e, d, p) }, kindClient)
 	case stopHosted:

@@ -56,6 +56,7 @@ func (w *world) readBy(l *life, name string, deadline time.Duration) {
 	defer cancel()
 	began := w.now()
 	_, err := l.node.Describe(ctx, name)
+	w.recordCall(l, APICall{Method: "Describe", Name: name, From: began}, err)
 	if took := w.now() - began; took > deadline {
 		w.surprise("%s: Describe with a deadline of %v returned after %v: %v", l.Name, deadline, took, err)
 	}

@@ -24,6 +24,7 @@ type History struct {
 	Start     time.Time // by every wall clock that has not jumped
 	Lives     []*Life
 	Claims    []*Claim
+	Calls     []APICall
 	Requests  []*Request
 	Faults    []*Fault
 	Forces    []*Force
@@ -124,6 +125,7 @@ type Terms struct {
 	Wait                                time.Duration `json:",omitempty"` // 0: it only tries
 	MaxHold, MinHold, LockDelay, Linger time.Duration `json:",omitempty"`
 	Set, Resumed, Hot                   bool          `json:",omitempty"`
+	Idle                                bool          `json:",omitempty"` // of an idle holder
 	Probe                               bool          `json:",omitempty"` // asked after all faults: it must be granted
 }
 
@@ -143,6 +145,15 @@ func (c *Claim) String() string {
 		text += fmt.Sprintf(", token %d from %v", c.Token, c.Granted)
 	}
 	return strings.TrimSpace(fmt.Sprintf("%s, %s at %v %s", text, c.Outcome, c.Until, c.Err)) + ")"
+}
+
+// An APICall is a call of the Go API.
+type APICall struct {
+	Life, Method, Name string
+	From, To           moment
+	Event              feature `json:",omitempty"` // the burst that it is part of
+	Overload, NoQuorum bool    `json:",omitempty"`
+	Err                string  `json:",omitempty"` // of these two
 }
 
 // A Request is one copy of a call that reached a handler of the lock service.

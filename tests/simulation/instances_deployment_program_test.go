@@ -59,6 +59,7 @@ func (k *worker) claimEveryRun() {
 		k.life.process.clock.Awake()
 		call := RunCall{Life: k.life.Name, Planned: planned, From: k.now()}
 		won, err := k.life.node.ClaimTime(k.life.ctx, "report", k.start.Add(planned))
+		k.recordCall(k.life, APICall{Method: "ClaimTime", Name: "report", From: call.From}, err)
 		if call.To = k.now(); err != nil {
 			call.Err = err.Error()
 		}

@@ -111,7 +111,9 @@ func (k *worker) runJob(period time.Duration) {
 	job := fmt.Sprint("every ", period)
 	for planned := time.Now().Truncate(period); k.life.ctx.Err() == nil; {
 		k.life.process.clock.Awake()
+		call := APICall{Method: "ClaimTime", Name: job, From: k.now()}
 		won, err := k.life.node.ClaimTime(k.life.ctx, job, planned)
+		k.recordCall(k.life, call, err)
 		if won {
 			k.note(func() { k.history.Ticks = append(k.history.Ticks, Tick{Job: job, Tick: planned.UnixMilli()}) })
 		}

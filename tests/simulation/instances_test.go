@@ -49,6 +49,8 @@ type pod struct {
 	taken   bool   // an event has it to itself
 	disk    *lab.FailingDisk
 
+	roundTrip time.Duration // of its host, outside a burst
+
 	bootID   string
 	bootedAt time.Duration // by its clock, which runs on across restarts
 
@@ -73,6 +75,7 @@ func playInstances(t *testing.T, p *Plan) *History {
 			operator.Go(func() { w.operate(operating) })
 		}
 		w.background.Go(w.pollHealth)
+		operator.Go(func() { w.runBursts(operating) })
 		if p.has(kubernetes) {
 			w.playDeployment()
 		} else {
@@ -152,7 +155,8 @@ func (w *fleet) scheduleOn(d dice, host *simnet.Host) *pod {
 	p.process = w.addProcess(kindInstance, uint64(id))
 	p.address, p.dir = netip.AddrPortFrom(p.host.IP(), 7000).String(), filepath.Join(w.dir, p.name)
 	p.bootID = pick(newDice(w.Seed, "machine of "+p.name), "a", "b", p.name)
-	if p.host.SetRoundTrip(d.upTo(pick(d, time.Millisecond, 20*time.Millisecond))); w.has(zones) {
+	p.roundTrip = d.upTo(pick(d, time.Millisecond, 20*time.Millisecond))
+	if p.host.SetRoundTrip(p.roundTrip); w.has(zones) {
 		p.zone = pick(d, "a", "b", "c")
 	}
 	w.note(func() { w.setPods(append(slices.Clone(w.pods), p)) })

@@ -31,6 +31,7 @@ func (w *world) look(l *life, name string) (info quorumlock.LockInfo) {
 	defer cancel()
 	look, shown := &Look{Name: name, From: w.now()}, w.expectShown(l, name)
 	info, err := l.node.Describe(ctx, name)
+	w.recordCall(l, APICall{Method: "Describe", Name: name, From: look.From}, err)
 	if err != nil {
 		return quorumlock.LockInfo{}
 	}

@@ -106,6 +106,8 @@ var odds = []featureOdds{
 	{naps, 0, 0},        // drawn last
 
 	{observeLeader, 0, 0}, {nestedDo, 0, 0}, {outageClaim, 0, 0}, // see addContracts
+	{bursts, 0, 0}, {longerPath, 0, 0}, // see addBursts
+	{idleHolder, 0, 0}, {earlyBreak, 0, 0}, // see addSlotLinks
 }
 
 // A Plan is all that a seed decides before the run. What each caller asks for comes from a random stream of its own.
@@ -149,6 +151,8 @@ func newPlan(seed uint64) *Plan {
 	p.drawEvents(d, odds)
 	p.addContracts(newDice(seed, "contracts"))
 	p.addFullLinks(newDice(seed, "full links"))
+	p.addBursts(newDice(seed, "bursts"))
+	p.addSlotLinks(newDice(seed, "slot links"))
 	return p
 }
 

@@ -79,6 +79,8 @@ func newRealPlan(seed uint64) *Plan {
 		p.Groups = 32
 	}
 	p.addMaintenance(newDice(seed, "maintenance"))
+	p.addBursts(newDice(seed, "bursts"))
+	p.addSlotLinks(newDice(seed, "slot links"))
 	p.Prelude = 2 * p.recoveryTime()
 	return p
 }

@@ -22,7 +22,7 @@ const withoutVar = "QUORUMLOCK_WITHOUT"
 
 func TestSimulation(t *testing.T) {
 	t.Parallel()
-	simulate(t, testenv.Sized(40, 10), play, newPlan)
+	simulate(t, testenv.Sized(40, 10), play, newPlan, append(callCases(kindReplica, kindClient), idleThroughFault, string(earlyBreak))...)
 }
 
 func TestRealReplicas(t *testing.T) {
@@ -52,7 +52,7 @@ func TestInstances(t *testing.T) {
 			return newDeploymentPlan(seed)
 		}
 		return newInstancesPlan(seed)
-	})
+	}, callCases(kindInstance)...)
 }
 
 // TestDeployments plays each goal of a Deployment once.
@@ -92,7 +92,7 @@ func TestDeployments(t *testing.T) {
 	}
 }
 
-func simulate(t *testing.T, seeds int, play func(*testing.T, *Plan) *History, newPlan func(seed uint64) *Plan) {
+func simulate(t *testing.T, seeds int, play func(*testing.T, *Plan) *History, newPlan func(seed uint64) *Plan, cases ...string) {
 	if path := os.Getenv(historyVar); path != "" {
 		h, err := loadHistory(path)
 		if err != nil {
@@ -110,11 +110,14 @@ func simulate(t *testing.T, seeds int, play func(*testing.T, *Plan) *History, ne
 		}
 		off = append(off, feature(name))
 	}
+	covered := make(coverage)
 	simlog.PlaySeeds(t, seeds, 12*time.Second, func(t *testing.T, seed uint64) (steps int) {
 		h := play(t, newPlan(seed).without(off...))
 		reportViolations(t, h)
+		covered.add(h)
 		return len(h.Claims)
 	})
+	covered.require(t, seeds, cases)
 }
 
 func reportViolations(t *testing.T, h *History) {

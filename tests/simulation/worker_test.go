@@ -20,6 +20,7 @@ type worker struct {
 	ttl     time.Duration
 	own     bool                // it opens sessions, and does not use the node's
 	session *quorumlock.Session // nil until it has
+	event   feature             // the burst that it is part of
 }
 
 // A locker is a node or a session.
@@ -43,6 +44,10 @@ func (w *world) workersOf(l *life) int {
 }
 
 func (w *world) startWorkers(l *life) {
+	if w.has(idleHolder) && l.Kind == kindClient && l.process.id == 1 {
+		w.holdIdly(l)
+		return
+	}
 	for i := range w.workersOf(l) {
 		k := w.newWorker(l, l.dice.fork())
 		if k.own = w.has(ownSessions) && l.Kind != kindIdentity && k.dice.chance(.6); k.own {
@@ -77,7 +82,9 @@ func (k *worker) locker() (locker, error) {
 	if k.session == nil || k.session.Err() != nil {
 		ctx, cancel := context.WithTimeout(k.ctx, k.TTL)
 		defer cancel()
+		call := APICall{Method: "OpenSession", From: k.now()}
 		s, err := k.life.node.OpenSession(ctx, quorumlock.TTL(k.ttl), quorumlock.Owner(k.owner))
+		k.recordCall(k.life, call, err)
 		if err != nil {
 			return nil, err
 		}
@@ -98,6 +105,7 @@ func (k *worker) lock(names []string, t Terms, keep time.Duration) {
 		claims = append(claims, k.ask(k.life, k.owner, k.ttl, name, t))
 	}
 	h, err := k.acquire(on, names, claims[0])
+	k.recordCall(k.life, APICall{Method: "Acquire", Name: names[0], From: claims[0].Asked, Event: k.event}, err)
 	if err != nil {
 		k.conclude(claims, refused, err)
 		k.note(func() { claims[0].Busy = t.Wait == 0 && !t.Set && errors.Is(err, quorumlock.ErrHeld) })
@@ -155,8 +163,7 @@ func (k *worker) expect(err error) {
 	if k.has(sets) && k.has(groups) { // a part of a set may be lost while the next is waited for
 		usual = append(usual, quorumlock.ErrLost)
 	}
-	isClient := k.life.client != nil || k.has(discovery)               // every instance locks as a client
-	if isClient && (k.has(longPaths) || k.faultSince(k.now()-k.TTL)) { // its round trips were slow
+	if isOverload(err) { // noOverload reports it
 		usual = append(usual, quorumlock.ErrBusy)
 	}
 	if k.has(discovery) && k.life.Kind == kindClient && k.ttl > k.TTL { // longer than the grace period
@@ -170,13 +177,6 @@ func (k *worker) expect(err error) {
 	}
 }
 
-// faultSince reports whether any fault has lasted beyond a moment.
-func (w *world) faultSince(moment time.Duration) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return slices.ContainsFunc(w.history.Faults, func(f *Fault) bool { return f.To > moment })
-}
-
 // use relies on a hold until keep is over or the hold is lost. A lost hold is not released, so its LockDelay applies.
 func (k *worker) use(h *quorumlock.Hold, claims []*Claim, keep time.Duration) {
 	slots, session := h.Slots(), h.Session().ID().String()
@@ -185,7 +185,7 @@ func (k *worker) use(h *quorumlock.Hold, claims []*Claim, keep time.Duration) {
 		k.note(func() { c.Granted, c.Token, c.LastToken, c.Slots, c.Session = k.now(), token, token, slots, session })
 	}
 	end := k.now() + keep
-	if k.has(holdCalls) && k.dice.chance(.4) {
+	if k.has(holdCalls) && !claims[0].Idle && k.dice.chance(.4) {
 		calls := k.dice.fork()
 		k.busy.Go(func() { k.callAbout(h, claims, calls, keep) })
 	}
@@ -265,7 +265,8 @@ func (k *worker) callAbout(h *quorumlock.Hold, claims []*Claim, d dice, keep tim
 	case d.chance(.5):
 		_ = h.SetValue(ctx, k.value(c))
 	default:
-		_ = h.Validate(ctx)
+		call := APICall{Method: "Validate", Name: c.Name, From: k.now()}
+		k.recordCall(k.life, call, h.Validate(ctx))
 	}
 }
 

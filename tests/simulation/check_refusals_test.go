@@ -1,0 +1,48 @@
+package simulation
+
+import (
+	"slices"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+)
+
+// settlingTime is for how many election timeouts a cluster must have been healthy before a call that may not get ErrNoQuorum.
+const settlingTime = 2
+
+// noOverload: no plan overloads a cluster, so admission control refuses no call, whatever the faults.
+func (k *checker) noOverload() {
+	for _, c := range k.Calls {
+		if c.Overload {
+			k.report("%v", c)
+		}
+	}
+}
+
+// noFalseOutage: a healthy cluster is not blamed, however short the deadline of a call is.
+func (k *checker) noFalseOutage() {
+	for _, c := range k.Calls {
+		if c.NoQuorum && k.healthyFor(c) {
+			k.report("%v", c)
+		}
+	}
+}
+
+// healthyFor reports whether the cluster, the caller and the slot were well from the settling time before a call until its end.
+func (k *checker) healthyFor(c APICall) bool {
+	from, caller := c.From-settlingTime*k.Plan.Election, k.lives[c.Life]
+	claim := &Claim{Life: c.Life, Name: c.Name, Slot: shard.SlotOf(c.Name)}
+	if caller.Ended != 0 && caller.Ended <= c.To || k.disturbed(claim, from, c.To, wallJump, badNames, slotMoved) {
+		return false
+	}
+	if k.Plan.has(discovery) {
+		return !k.disturbed(claim, c.From-detectionTime*k.Plan.Election, c.To, scale, rollingUpdate, badList) &&
+			slices.ContainsFunc(k.Polls, func(p *Poll) bool { return p.Problem == "" && p.From <= from && c.To <= p.To })
+	}
+	ready := 0
+	for _, l := range k.Lives {
+		if l.Kind == kindReplica && l.Ready != 0 && l.Ready <= from && (l.Ended == 0 || l.Ended > c.To) {
+			ready++
+		}
+	}
+	return ready >= k.Plan.Replicas
+}
