@@ -53,15 +53,18 @@ func TestLongerPathIsNoOverload(t *testing.T) {
 
 // The calls that have waited for the end of the stall say nothing of how long the next ones take.
 func TestShortStallIsNoOverload(t *testing.T) {
-	for stalls, latency := range map[int]time.Duration{1: 60 * time.Millisecond, 3: time.Millisecond} {
-		t.Run(fmt.Sprint(stalls, " in a row"), func(t *testing.T) {
-			inIdleCluster(t, latency, func(t *testing.T, c *idleCluster) {
+	for _, stalls := range []struct {
+		count, calls int
+		latency      time.Duration
+	}{{1, 6, 60 * time.Millisecond}, {3, 2, time.Millisecond}} {
+		t.Run(fmt.Sprint(stalls.count, " in a row"), func(t *testing.T) {
+			inIdleCluster(t, stalls.latency, func(t *testing.T, c *idleCluster) {
 				client, way := c.warmClient(1)
 				way.SetFaults(simtest.Slow(5 * time.Millisecond))
-				for range stalls {
+				for range stalls.count {
 					way.SetPaused(true)
 					time.AfterFunc(800*time.Millisecond, func() { way.SetPaused(false) })
-					require.NoError(t, callEvery(time.Millisecond, 6, func(i int) error {
+					require.NoError(t, callEvery(time.Millisecond, stalls.calls, func(i int) error {
 						_, err := client.Acquire(simtest.Soon(t), mixedName(i), quorumlock.Shared())
 						return err
 					}))

@@ -2,12 +2,16 @@ package simulation
 
 import (
 	"slices"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 )
 
 // settlingTime is for how many election timeouts a cluster must have been healthy before a call that may not get ErrNoQuorum.
 const settlingTime = 2
+
+// silenceTime is for how many election timeouts a caller may stay with a replica that has crashed.
+const silenceTime = 4
 
 // noOverload: no plan overloads a cluster, so admission control refuses no call, whatever the faults.
 func (k *checker) noOverload() {
@@ -38,8 +42,17 @@ func (k *checker) healthyFor(c APICall) bool {
 		return !k.disturbed(claim, c.From-detectionTime*k.Plan.Election, c.To, scale, rollingUpdate, badList) &&
 			slices.ContainsFunc(k.Polls, func(p *Poll) bool { return p.Problem == "" && p.From <= from && c.To <= p.To })
 	}
+	for _, f := range k.Faults { // a client waits a TTL for its own cluster, and counts that only while it reaches the new one
+		if (f.Kind == recreate || f.Kind == restore) && caller.Kind != kindReplica && f.From <= c.To &&
+			from <= k.calmFor(claim, f.To, k.Plan.longestTTL()+2*time.Second, slotMoved) {
+			return false
+		}
+	}
 	ready := 0
 	for _, l := range k.Lives {
+		if l.Kind == kindReplica && l.Exit == byCrash && l.Ended <= c.To && c.From <= l.Ended+k.Plan.atMost(silenceTime*k.Plan.Election) {
+			return false
+		}
 		if l.Kind == kindReplica && l.Ready != 0 && l.Ready <= from && (l.Ended == 0 || l.Ended > c.To) {
 			ready++
 		}

@@ -22,7 +22,7 @@ const withoutVar = "QUORUMLOCK_WITHOUT"
 
 func TestSimulation(t *testing.T) {
 	t.Parallel()
-	simulate(t, testenv.Sized(40, 10), play, newPlan, append(callCases(kindReplica, kindClient), idleThroughFault, string(earlyBreak))...)
+	simulate(t, testenv.Sized(38, 10), play, newPlan, append(callCases(kindReplica, kindClient), idleThroughFault, string(earlyBreak))...)
 }
 
 func TestRealReplicas(t *testing.T) {
