@@ -3,10 +3,11 @@
 "use strict";
 
 const { Buffer } = process.getBuiltinModule?.("node:buffer") ?? require("node:buffer");
+const dns = process.getBuiltinModule?.("node:dns") ?? require("node:dns");
 const net = process.getBuiltinModule?.("node:net") ?? require("node:net");
 const os = process.getBuiltinModule?.("node:os") ?? require("node:os");
 const tls = process.getBuiltinModule?.("node:tls") ?? require("node:tls");
 const util = process.getBuiltinModule?.("node:util") ?? require("node:util");
 const { MessageChannel } = process.getBuiltinModule?.("node:worker_threads") ?? require("node:worker_threads");
 
-module.exports = { Buffer, MessageChannel, net, os, tls, util };
+module.exports = { Buffer, dns, MessageChannel, net, os, tls, util };

@@ -5,6 +5,8 @@
 const { Buffer, net, tls } = require("./builtins.cjs");
 const { Response } = require("./response.cjs");
 
+/** @import { LookupFunction } from "node:net" */
+/** @import { Addresses } from "./addresses.cjs" */
 /** @import { ConnectionOptions } from "node:tls" */
 /** @typedef {(outcome: Response | NodeJS.ErrnoException) => void} Callback */
 
@@ -16,21 +18,35 @@ class Connection {
   /** From then on, a request may have reached the server. */
   connected = false;
   closed = false;
+  /** The IP address that it has reached, or tries first. */
+  address = "";
   #socket;
   /** @type {{response: Response, callback: Callback} | undefined} */
   #exchange;
 
-  /** @param {URL} url @param {ConnectionOptions | undefined} tlsOptions */
-  constructor(url, tlsOptions) {
+  /** @param {URL} url @param {ConnectionOptions | undefined} tlsOptions @param {Addresses} addresses */
+  constructor(url, tlsOptions, addresses) {
     const secure = url.protocol === "https:";
     const host = url.hostname.replace(/^\[|\]$/g, "");
     const port = Number(url.port || (secure ? 443 : 80));
-    const options = { host, port, onread: { buffer, callback: (/** @type {number} */ size) => this.#read(size) } };
+    /** @type {LookupFunction} */
+    const lookup = (name, lookupOptions, done) => {
+      addresses
+        .resolve(name, lookupOptions)
+        .then((all) => {
+          this.address = all[0].address;
+          if (lookupOptions.all) done(null, all);
+          else done(null, all[0].address, all[0].family);
+        })
+        .catch((error) => this.close(error));
+    };
+    const options = { host, port, lookup, onread: { buffer, callback: (/** @type {number} */ size) => this.#read(size) } };
     const servername = tlsOptions?.servername ?? (net.isIP(host) ? "" : host);
     this.#socket = secure ? tls.connect({ ...tlsOptions, servername, ...options }) : connectTCP(options);
     this.#socket.unref();
     this.#socket.on("connect", () => {
       this.connected = true;
+      this.address = this.#socket.remoteAddress ?? this.address;
       this.#socket.unref(); // for each further address of a name, Node makes a new handle, which is referenced
       this.#socket.setNoDelay().setKeepAlive(true, 1000);
     });

@@ -2,6 +2,7 @@
 
 "use strict";
 
+const { Addresses } = require("./addresses.cjs");
 const { Buffer } = require("./builtins.cjs");
 const { Connection } = require("./connection.cjs");
 const { UnavailableError } = require("./errors.cjs");
@@ -26,6 +27,9 @@ class Replica {
   #tls;
   #path;
   #host;
+  #addresses;
+  /** @type {Connection | undefined} Of the latest request. */
+  #latest;
   /** @type {Connection[]} */
   #idle = [];
   #maxIdle = 32;
@@ -37,6 +41,7 @@ class Replica {
     this.#path = this.#target.pathname;
     this.#host = this.#target.host;
     this.#tls = tls;
+    this.#addresses = new Addresses(this.#target.protocol === "https:" ? tls?.lookup : undefined);
   }
 
   /**
@@ -47,7 +52,7 @@ class Replica {
   async post(method, body, headers, { timeout, cancellation, ref }) {
     cancellation?.throwIfCancelled();
     const { generation } = waits;
-    const connection = this.#take();
+    const connection = (this.#latest = this.#take());
     const head = `POST ${this.#path}${method} HTTP/1.1\r\nHost: ${this.#host}\r\n${headers}Content-Length: ${Buffer.byteLength(body)}`;
     /** @type {Promise<Response | NodeJS.ErrnoException>} */
     const exchange = new Promise((resolve) => connection.send(`${head}\r\n\r\n${body}`, resolve));
@@ -59,10 +64,11 @@ class Replica {
     if (outcome instanceof Response) {
       if (!connection.closed && this.#idle.length < this.#maxIdle) this.#idle.push(connection);
       else connection.close();
+      if (outcome.status >= 500) this.moveOn(connection); // another server behind the name or the balancer may serve
       return outcome;
     }
     cancellation?.throwIfCancelled();
-    this.disconnect(); // the idle ones are likely to be dead too
+    this.moveOn(connection); // the idle ones are likely to be dead too
     const { code = "", message } = outcome;
     if (NO_DESCRIPTOR.includes(code)) waits.reduce(generation);
     const handshake = /CERT|^ERR_SSL|^ERR_TLS|^EPROTO$|^UNABLE_TO/.test(code);
@@ -73,18 +79,24 @@ class Replica {
     for (let connection; (connection = this.#idle.pop());) {
       if (!connection.closed) return connection;
     }
-    return new Connection(this.#target, this.#tls);
+    return new Connection(this.#target, this.#tls, this.#addresses);
+  }
+
+  /** Makes the next request take a new connection, to another address if the name has one. */
+  moveOn(from = this.#latest) {
+    if (from) this.#addresses.demote(from.address);
+    this.#disconnect();
   }
 
   /** Closes the idle connections. */
-  disconnect() {
+  #disconnect() {
     for (const connection of this.#idle.splice(0)) connection.close();
   }
 
   /** Keeps no more idle connections. Requests may still follow. */
   close() {
     this.#maxIdle = 0;
-    this.disconnect();
+    this.#disconnect();
   }
 }
 

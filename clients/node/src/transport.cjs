@@ -80,7 +80,7 @@ class Transport {
       const index = this.#choose(failures, pending);
       const replica = this.#replicas[index];
       // An unanswered renewal may be on a connection that a NAT has dropped, along with all idle ones.
-      if (pending.some(Boolean)) replica.disconnect();
+      if (pending.some(Boolean)) replica.moveOn();
       // Two timeouts may be two frozen replicas. More mean that all are slow.
       const timeout = hedge ? Infinity : patience * 2 ** Math.min(timeouts >> 1, 2) + Math.min(fields.wait_ms ?? 0, longestWait);
       pending[index] = (pending[index] ?? 0) + 1;

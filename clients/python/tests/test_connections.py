@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 from quorumlock import Client, UnavailableError, _clock
-from service import GRANT, HANG_UP, LEASE, PATIENCE, TOKEN, ServiceTest
+from service import GRANT, HANG_UP, LEASE, PATIENCE, TOKEN, Handler, Server, ServiceTest, refusal
 
 BODY = json.dumps(GRANT).encode()
 OK = b"HTTP/1.1 200 OK\r\n"
@@ -114,6 +114,39 @@ class ConnectionTest(ServiceTest):
                 self.suspend(30)
                 self.assertEqual(self.use(timeout=0).token, TOKEN)
         self.assertEqual(lookup.call_count, 2)
+
+    def test_unavailable_server_is_left(self) -> None:
+        unavailable = refusal(503, "unavailable", "NO_QUORUM")
+        self.script["Acquire"] = [refusal(429, "resource_exhausted", "BUSY"), unavailable]
+        self.use()
+        ports = self.sent("Acquire", "port")
+        self.assertEqual([port == ports[0] for port in ports], [True, True, False])
+
+        other = Server(("127.0.0.1", 0), Handler)
+        other.answer = mock.Mock(return_value=unavailable)
+        threading.Thread(target=other.serve_forever, args=(0.01,), daemon=True).start()
+        self.addCleanup(other.server_close)
+        self.addCleanup(other.shutdown)
+        self.client = self.new_client()
+        found = [(socket.AF_INET, socket.SOCK_STREAM, 0, "", server.server_address) for server in (other, self.server)]
+        with mock.patch("socket.getaddrinfo", return_value=found):
+            self.use(timeout=0)
+        self.assertEqual(other.answer.call_count, 1)
+
+    def test_last_addresses_serve_while_a_lookup_hangs(self) -> None:
+        over, ended = threading.Event(), threading.Event()
+        self.addCleanup(over.set)
+
+        def look_up(*_: object, **__: object) -> list[object]:
+            if self.calls:
+                over.wait(PATIENCE)
+                ended.set()
+            return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", self.server.server_address)]
+
+        self.script["Acquire"] = [HANG_UP, HANG_UP]
+        with mock.patch("socket.getaddrinfo", side_effect=look_up) as lookup, Client("http://localhost/0") as client, client.lock("a"):
+            self.assertFalse(ended.is_set())
+        self.assertLessEqual(lookup.call_count, 2)
 
     def test_without_poll(self) -> None:
         program = """

@@ -4,14 +4,14 @@ import contextlib
 import socket
 import ssl
 from collections import deque
-from collections.abc import Sequence
 from typing import Any
 from urllib.parse import SplitResult
 
+from ._addresses import Addresses
 from ._clock import now
 from ._http import Response
 from ._reserve import Reserve
-from ._socket import NetworkError, Socket, raise_network_error
+from ._socket import NetworkError, Socket
 
 MAX_IDLE_CONNECTIONS = 32
 CHECK_AFTER = 0.1  # an idle connection that is readable was closed by the peer; the check costs a system call and a switch of the GIL
@@ -30,7 +30,8 @@ class Replica:
         self._host = url.hostname or ""
         self._reserve = reserve
         self._pid = pid
-        self._addresses: Sequence[tuple[Any, ...]] = ()
+        self._addresses = Addresses(self._host, url.port or (443 if self._ssl_context else 80))
+        self._latest: Any = None  # the address of the latest request
         self._idle: deque[tuple[Socket, float]] = deque()
 
     def connection(self, deadline: float, allowance: int) -> Socket:
@@ -44,22 +45,14 @@ class Replica:
             if idle < CHECK_AFTER or (idle < MAX_IDLE_TIME and not connection.readable()):
                 return connection
             connection.close()
-        *others, last = self._resolve()
-        for tried, (family, *_, address) in enumerate(others):
+        *others, last = self._addresses.resolve()
+        for tried, (family, address) in enumerate(others):
             try:
                 return self._connect(family, address, now() + (deadline - now()) / (len(others) + 1 - tried), deadline, allowance)
             except NetworkError as error:
                 if isinstance(error.__cause__, ssl.SSLError):  # a refusal at the next address would hide a wrong certificate
                     raise
         return self._connect(last[0], last[-1], deadline, deadline, allowance)
-
-    def _resolve(self) -> Sequence[tuple[Any, ...]]:
-        try:
-            self._addresses = socket.getaddrinfo(self._host, self.url.port or (443 if self._ssl_context else 80), type=socket.SOCK_STREAM)
-        except OSError as error:  # a lookup needs descriptors too, so the last result serves at the limit
-            if error.errno is None or not self._addresses:
-                raise_network_error(error)
-        return self._addresses
 
     def _connect(self, family: socket.AddressFamily, address: Any, tcp_deadline: float, deadline: float, allowance: int) -> Socket:
         connection = Socket(self._reserve.open(family, allowance), self._pid)
@@ -69,6 +62,7 @@ class Replica:
                 connection.start_tls(self._ssl_context, self._host, deadline)
         except BaseException:
             self._discard(connection)
+            self._addresses.demote(address)
             raise
         return connection
 
@@ -78,19 +72,27 @@ class Replica:
             f"POST {self.url.path}/quorumlock.v1.LockService/{method} HTTP/1.1\r\n"
             f"Host: {self.url.netloc}\r\n{headers}Content-Length: {len(body)}\r\n\r\n{body}"
         )
+        self._latest = connection.address
         try:
             connection.send(request.encode(), deadline)
             response = Response(connection, deadline)
         except BaseException:
             self._discard(connection)
-            self.disconnect()  # the idle ones are likely to be dead too
+            self.move_on(connection.address)  # the idle ones are likely to be dead too
             raise
         # A wait must not inherit a descriptor that the reserve lacks.
-        if response.keep_alive and len(self._idle) < MAX_IDLE_CONNECTIONS and self._reserve.refill():
+        if response.keep_alive and response.status < 500 and len(self._idle) < MAX_IDLE_CONNECTIONS and self._reserve.refill():
             self._idle.append((connection, now()))
         else:
             self._discard(connection)
+        if response.status >= 500:  # another server behind the name or the balancer may serve
+            self.move_on(connection.address)
         return response
+
+    def move_on(self, address: Any = None) -> None:
+        """Makes the next request take a new connection, to another address if the name has one."""
+        self._addresses.demote(address or self._latest)
+        self.disconnect()
 
     def _discard(self, connection: Socket) -> None:
         connection.close()

@@ -43,8 +43,10 @@ class Socket:
     def __init__(self, unconnected: socket.socket, pid: int) -> None:
         self._socket = unconnected
         self._pid = pid
+        self.address: Any = None
 
     def connect(self, address: Any, deadline: float) -> None:
+        self.address = address
         self._call(self._socket.setblocking, deadline, False)
         code = self._call(self._socket.connect_ex, deadline, address)
         if code in (errno.EINPROGRESS, errno.EWOULDBLOCK, errno.EINTR):

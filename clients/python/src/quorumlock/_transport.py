@@ -79,7 +79,7 @@ class Transport:
                 index = min((i % size for i in range(index, index + size) if i % size not in failures), key=pending.count)
             replica = self._replicas[index]
             if pending:  # the late attempt may be on a dead connection, and then the idle ones are dead too
-                replica.disconnect()
+                replica.move_on()
             # Two timeouts may be two frozen replicas. More mean that all are slow.
             timeout = patience * 2 ** min(timeouts // 2, 2) + min(fields.get("wait_ms", 0) / 1000, longest_wait)
             pending.append(index)
