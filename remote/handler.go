@@ -56,7 +56,8 @@ const (
 	VerbManage   Verb = link.VerbManage   // ask the holders of a lock to yield it, change its number of permits, or forget a job
 )
 
-// NewHandler returns a handler that serves clients through node, which is a replica. The server needs no other handler:
+// NewHandler returns a handler that serves clients through node, which is a replica or an instance. An instance without
+// a replica forwards the calls of the lock service to a voter, and refuses Go clients. The server needs no other handler:
 //
 //	server := &http.Server{Addr: ":7100", Handler: remote.NewHandler(node, remote.HandlerOptions{}), Protocols: remote.Protocols()}
 //

@@ -59,6 +59,7 @@ func (in *Instance) Forward(ctx context.Context, call json.RawMessage, out io.Wr
 		if found {
 			s, err := in.dial(ctx, leader)
 			if err == nil {
+				defer s.Close()
 				return forward(ctx, s, call, out)
 			}
 			reason, changed = err.Error(), nil // a failed dial waits in any case
@@ -73,7 +74,6 @@ func (in *Instance) Forward(ctx context.Context, call json.RawMessage, out io.Wr
 }
 
 func forward(ctx context.Context, s *peer.Stream, call json.RawMessage, out io.Writer) error {
-	defer s.Close()
 	defer context.AfterFunc(ctx, s.Close)()
 	s.SetReceiveLimit(maxMessageBytes)
 	for err := send(s, message{Call: call}); err == nil; {
@@ -115,6 +115,10 @@ func (in *Instance) callHosted(ctx context.Context, call json.RawMessage, out io
 
 // serveCall carries out a call that another instance has forwarded. The call is canceled when the stream closes.
 func (in *Instance) serveCall(call json.RawMessage, s *peer.Stream) {
+	if hello := new(serviceHello); json.Unmarshal(call, hello) == nil && hello.Method == methodServiceStream {
+		in.serveServiceStream(hello.Cluster, s)
+		return
+	}
 	ctx, cancel := context.WithCancel(in.Ctx)
 	hungUp := make(chan struct{})
 	go func() {
@@ -122,8 +126,15 @@ func (in *Instance) serveCall(call json.RawMessage, s *peer.Stream) {
 		defer cancel()
 		_, _ = s.Receive()
 	}()
+	if sendResult(s, in.callHosted(ctx, call, outputWriter{s})) != nil {
+		s.Close()
+	}
+	<-hungUp // closing first could discard the result
+}
+
+func sendResult(s *peer.Stream, err error) error {
 	var result callResult
-	if err := in.callHosted(ctx, call, outputWriter{s}); err != nil {
+	if err != nil {
 		result.Text = err.Error()
 		for name, target := range forwardedErrors {
 			if errors.Is(err, target) {
@@ -132,10 +143,7 @@ func (in *Instance) serveCall(call json.RawMessage, s *peer.Stream) {
 		}
 	}
 	text, _ := json.Marshal(result) // cannot fail for this type
-	if s.Send(append([]byte{frameResult}, text...)) != nil {
-		s.Close()
-	}
-	<-hungUp // closing first could discard the result
+	return s.Send(append([]byte{frameResult}, text...))
 }
 
 type outputWriter struct{ s *peer.Stream }

@@ -54,7 +54,8 @@ type NumberedHosting interface {
 	ReleaseClaim(ctx context.Context, id string, c Claim, token fencing.Token) error
 }
 
-// A Claim identifies a hold or a wait of a lock-service session by lock name and caller-assigned number.
+// A Claim identifies a hold or a wait of a lock-service session by lock name and caller-assigned number. Its field names
+// are JSON keys on the wire.
 type Claim struct {
 	Name   string
 	Number uint64

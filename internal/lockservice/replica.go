@@ -42,7 +42,12 @@ func NewReplica(ls *local.State, tenants *tenant.Registry, reader protocol.Reade
 // Hosting returns the lock service's API for one caller, whose sessions the cluster hosts (keeps on its behalf). The
 // API also supports numbered sessions, whose callers number their lock requests.
 func (r *Replica) Hosting(caller *link.Caller) link.NumberedHosting {
-	return router{handler{srv: r.service, caller: caller}, r}
+	return r.HostingForwarded(caller, 0)
+}
+
+// HostingForwarded is like Hosting, for a call that has already spent age at another instance.
+func (r *Replica) HostingForwarded(caller *link.Caller, age time.Duration) link.NumberedHosting {
+	return router{handler{srv: r.service, caller: caller}, r, age}
 }
 
 // AddStats adds the number of live sessions that were opened here to s.Hosted.
@@ -113,6 +118,7 @@ func (r *Replica) undoOpenLocked(g *serviceGroup, open *wire.Command) {
 type router struct {
 	handler
 	replica *Replica
+	age     time.Duration // see HostingForwarded
 }
 
 func (rt router) Acquire(ctx context.Context, secret, name string, wait time.Duration, options any) (link.Grant, error) {
@@ -139,7 +145,7 @@ func (rt router) Release(ctx context.Context, secret, name string, token fencing
 }
 
 func (rt router) ReleaseClaim(ctx context.Context, secret string, c link.Claim, token fencing.Token) error {
-	r, err := rt.newRelease(ctx, secret, c, token, rt.srv.LeaseClock())
+	r, err := rt.newRelease(ctx, secret, c, token, rt.srv.LeaseClock()-rt.age)
 	if err != nil {
 		return err
 	}
@@ -165,8 +171,13 @@ func (rt router) Close(ctx context.Context, secret string) error {
 const pageSize = 1000
 
 func (rt router) Page(ctx context.Context, prefix, after string) (any, error) {
+	return Page(ctx, rt.replica.reader, prefix, after)
+}
+
+// Page implements link.Hosting.Page with any reader.
+func Page(ctx context.Context, reader protocol.Reader, prefix, after string) (any, error) {
 	page := make([]locktype.LockInfo, 0, pageSize)
-	for l, err := range rt.replica.reader.ListAfter(ctx, prefix, after) {
+	for l, err := range reader.ListAfter(ctx, prefix, after) {
 		if err != nil {
 			return nil, err
 		}

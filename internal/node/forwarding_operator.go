@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,7 +21,8 @@ import (
 // A forwardingOperator is the Operator of an instance. It forwards each call to the instance that hosts the leader.
 type forwardingOperator struct{ discovery *discovery.Instance }
 
-// A forwardedCall is a call of an Operator. It travels as JSON between different releases, so its keys must not change.
+// A forwardedCall is a call of an Operator or of the lock service. It travels as JSON between different releases, so
+// its keys must not change.
 type forwardedCall struct {
 	Method  string        `json:"method"`
 	Replica uint64        `json:"replica,omitempty"`
@@ -33,6 +35,8 @@ type forwardedCall struct {
 
 	Holds map[string]string `json:"holds,omitempty"`
 	Keys  []string          `json:"keys,omitempty"`
+
+	Service *serviceRequest `json:"service,omitempty"`
 }
 
 const (
@@ -44,6 +48,7 @@ const (
 
 	methodEndDelays     = "end_delays"
 	methodExpireClients = "expire_clients"
+	methodService       = "lock_service"
 )
 
 var errMembersAutomatic = fmt.Errorf("%w: with Options.Discover, the instances choose their replicas: start another instance instead", errs.ErrMember)
@@ -111,6 +116,8 @@ func (h *hostedReplica) Call(ctx context.Context, call json.RawMessage, out io.W
 		return backup.EndDelays(ctx, h.local, c.Holds)
 	case methodExpireClients:
 		return h.expireClients(ctx, c.Keys)
+	case methodService:
+		return h.serveForwarded(ctx, cmp.Or(c.Service, new(serviceRequest)), out)
 	case methodBackup:
 		return o.Backup(ctx, out)
 	}

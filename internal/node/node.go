@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/discovery"
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -26,6 +27,8 @@ type Node struct {
 	tracer   Tracer // may be nil
 	role     Role
 	warnings *addedWarnings
+
+	forwarder *discovery.ServiceForwarder // set for an instance
 
 	jobs      *NamedStats[locktype.JobStats]
 	elections *NamedStats[locktype.ElectionStats]
@@ -52,6 +55,9 @@ type Role interface {
 func newNode(m *session.Manager, fastTier *fast.Tier, reader protocol.Reader, tracer Tracer, r Role) *Node {
 	n := &Node{manager: m, fastTier: fastTier, reader: reader, tracer: tracer, role: r, warnings: new(addedWarnings),
 		jobs: new(NamedStats[locktype.JobStats]), elections: new(NamedStats[locktype.ElectionStats])}
+	if in, ok := r.(*Instance); ok {
+		n.forwarder = in.discovery.NewServiceForwarder()
+	}
 	m.SetRouter(n)
 	return n
 }
@@ -163,22 +169,19 @@ func (n *Node) Stats() locktype.Stats {
 	return s
 }
 
-// LockService returns one caller's view of the lock service, through which a replica hosts sessions on behalf of
-// programs in other languages. The returned interface, link.NumberedHosting, is that service's API. It includes
-// numbered sessions, in which the caller gives each lock request a sequence number to make retries idempotent. On a
-// client node, all its calls fail with ErrNotReplica.
+// LockService returns one caller's view of the lock service. An instance forwards the calls while it has no replica, or
+// one that is catching up with a running cluster. On a client, all calls fail with ErrNotReplica.
 func (n *Node) LockService(caller *link.Caller) link.NumberedHosting {
-	r, err := n.Replica()
-	switch _, isClient := n.Client(); {
-	case isClient:
-		return noLockService{errs.ErrNotReplica}
-	case err != nil:
-		return noLockService{err}
+	switch role := n.role.(type) {
+	case *Replica:
+		return role.Service.Hosting(caller)
+	case *Instance:
+		if h := role.hosted(); h != nil && (h.local.Manager.IsReady() || !n.manager.IsReady()) {
+			return guardedService{h.Service.Hosting(caller), role.discovery.MayServe}
+		}
+		return forwardingService{n, caller}
 	}
-	if in, ok := n.role.(*Instance); ok {
-		return guardedService{r.Service.Hosting(caller), in.discovery.MayServe}
-	}
-	return r.Service.Hosting(caller)
+	return noLockService{errs.ErrNotReplica}
 }
 
 // A Config has the options that replicas and clients share, with their defaults filled in.

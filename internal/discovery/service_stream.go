@@ -1,0 +1,191 @@
+package discovery
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+)
+
+// ErrNotServing is the error of a forwarded call that a replica has not begun, so that another may get it.
+var ErrNotServing = errors.New("its replica is not serving")
+
+var errOlderVoter = errors.New("it is of an older version, which serves the lock service only at its own address: upgrade it")
+
+// A serviceHello opens a stream for calls of the lock service. It is sent as a forwarded call, which earlier releases
+// answer with ErrFormat.
+type serviceHello struct {
+	Method  string `json:"method"`
+	Cluster string `json:"cluster"` // ID of the cluster that the sender follows
+}
+
+const methodServiceStream = "lock_service_stream"
+
+// A serviceFrame is a request, its cancellation, or its response. Different releases exchange it.
+type serviceFrame struct {
+	ID      uint64          `json:"id"`
+	Body    json.RawMessage `json:"body,omitempty"` // absent in a cancellation and with Error
+	Error   string          `json:"error,omitempty"`
+	Refused bool            `json:"refused,omitempty"` // see ErrNotServing
+}
+
+func receiveServiceFrame(s *peer.Stream) (f serviceFrame, err error) {
+	frame, err := s.Receive()
+	if err == nil {
+		err = json.Unmarshal(frame, &f)
+	}
+	return f, err
+}
+
+// A serviceStream carries concurrent calls to one voter. It needs no timeout, since it closes when the voter falls silent.
+type serviceStream struct {
+	*peer.Stream
+	address string
+	closed  chan struct{}
+
+	mu      sync.Mutex
+	lastID  uint64
+	pending map[uint64]chan serviceFrame
+}
+
+// openServiceStream returns a stream once the instance at address has confirmed that it serves the cluster.
+func (in *Instance) openServiceStream(ctx context.Context, address, clusterID string) (*serviceStream, error) {
+	s, err := in.dial(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	hello, _ := json.Marshal(serviceHello{methodServiceStream, clusterID}) // cannot fail for this type
+	if err := forward(ctx, s, hello, io.Discard); err != nil {
+		if s.Close(); errors.Is(err, errs.ErrFormat) {
+			return nil, errOlderVoter
+		}
+		return nil, ErrNotServing
+	}
+	s.SetReceiveLimit(peer.MaxPayload) // a response grows with the number of lost holds
+	return &serviceStream{Stream: s, address: address, closed: make(chan struct{}), pending: make(map[uint64]chan serviceFrame)}, nil
+}
+
+// readResponses hands each response to its call, until the stream or ctx ends.
+func (s *serviceStream) readResponses(ctx context.Context) error {
+	defer close(s.closed)
+	defer s.Close()
+	defer context.AfterFunc(ctx, s.Close)()
+	for {
+		f, err := receiveServiceFrame(s.Stream)
+		if err != nil {
+			return err
+		}
+		if response := s.takePending(f.ID); response != nil {
+			response <- f
+		}
+	}
+}
+
+func (s *serviceStream) takePending(id uint64) chan serviceFrame {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	response := s.pending[id]
+	delete(s.pending, id)
+	return response
+}
+
+// call sends a request once, and cancels it at the voter when ctx ends.
+func (s *serviceStream) call(ctx context.Context, request json.RawMessage) (json.RawMessage, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	response := make(chan serviceFrame, 1)
+	s.mu.Lock()
+	s.lastID++
+	id := s.lastID
+	s.pending[id] = response
+	s.mu.Unlock()
+	defer s.takePending(id)
+	sendOrClose(s.Stream, serviceFrame{ID: id, Body: request})
+	select {
+	case f := <-response:
+		return f.result()
+	case <-ctx.Done():
+		sendOrClose(s.Stream, serviceFrame{ID: id})
+		return nil, ctx.Err()
+	case <-s.closed:
+		if len(response) > 0 {
+			return (<-response).result()
+		}
+		return nil, errors.New("the connection has ended")
+	}
+}
+
+func (f serviceFrame) result() (json.RawMessage, error) {
+	switch {
+	case f.Refused:
+		return nil, fmt.Errorf("%w: %s", ErrNotServing, peer.Printable(f.Error))
+	case f.Body == nil:
+		return nil, errors.New(peer.Printable(f.Error))
+	}
+	return f.Body, nil
+}
+
+func sendOrClose(s *peer.Stream, f serviceFrame) {
+	if send(s, f) != nil {
+		s.Close()
+	}
+}
+
+// serveServiceStream serves the calls on a stream until it closes, which cancels them, or the hosted replica stops.
+func (in *Instance) serveServiceStream(clusterID string, s *peer.Stream) {
+	in.mu.Lock()
+	h := in.hosted
+	serves := h != nil && h.cluster.ID == clusterID && h.replica != nil
+	in.mu.Unlock()
+	if !serves || sendResult(s, nil) != nil {
+		return
+	}
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	ctx, cancelAll := context.WithCancel(h.ctx)
+	defer cancelAll()
+	context.AfterFunc(ctx, s.Close)
+	var cancels sync.Map // by ID
+	for {
+		f, err := receiveServiceFrame(s)
+		if err != nil {
+			return
+		}
+		if f.Body == nil {
+			if cancel, ok := cancels.Load(f.ID); ok {
+				cancel.(context.CancelFunc)()
+			}
+			continue
+		}
+		callCtx, cancel := context.WithCancel(ctx)
+		cancels.Store(f.ID, cancel)
+		calls.Go(func() {
+			defer cancels.Delete(f.ID)
+			defer cancel()
+			sendOrClose(s, in.serveServiceCall(callCtx, h, f))
+		})
+	}
+}
+
+func (in *Instance) serveServiceCall(ctx context.Context, h *hosted, request serviceFrame) serviceFrame {
+	if h.links.Err() != nil || !in.MayServe() {
+		return serviceFrame{ID: request.ID, Error: "it is leaving, was paused or is isolated", Refused: true}
+	}
+	var out bytes.Buffer
+	err := h.replica.Call(ctx, request.Body, &out)
+	if err == nil && !in.MayServe() { // a waiting call renews its session, so its lease could outlast another cluster's grace period
+		err = errors.New("it was paused or isolated during the call")
+	}
+	if err != nil {
+		return serviceFrame{ID: request.ID, Error: strings.TrimPrefix(err.Error(), ErrNotServing.Error()+": "), Refused: errors.Is(err, ErrNotServing)}
+	}
+	return serviceFrame{ID: request.ID, Body: out.Bytes()}
+}

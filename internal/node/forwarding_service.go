@@ -1,0 +1,106 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/discovery"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockservice"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// A forwardingService is the lock service of an instance without a replica. It passes each lease on unchanged.
+// docs/design/clients.md says which calls may be repeated.
+type forwardingService struct {
+	node   *Node
+	caller *link.Caller
+}
+
+func (s forwardingService) Open(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
+	r, err := s.forward(ctx, discovery.RetryAfterFailure, serviceRequest{Op: opOpen, Owner: owner, TTL: ttl})
+	return r.Session, r.Lease, err
+}
+
+func (s forwardingService) OpenNumbered(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
+	r, err := s.forward(ctx, discovery.RetryAfterFailure, serviceRequest{Op: opOpenNumbered, Owner: owner, TTL: ttl})
+	return r.Session, r.Lease, err
+}
+
+func (s forwardingService) KeepAlive(ctx context.Context, id string) (time.Duration, error) {
+	r, err := s.forward(ctx, discovery.RetryHedged, serviceRequest{Op: opKeepAlive, Session: id})
+	return r.Lease, err
+}
+
+func (s forwardingService) Renew(ctx context.Context, id string) (time.Duration, []link.Claim, error) {
+	r, err := s.forward(ctx, discovery.RetryHedged, serviceRequest{Op: opRenew, Session: id})
+	return r.Lease, r.Lost, err
+}
+
+func (s forwardingService) Close(ctx context.Context, id string) error {
+	_, err := s.forward(ctx, discovery.RetryAfterFailure, serviceRequest{Op: opClose, Session: id})
+	return err
+}
+
+func (s forwardingService) Acquire(ctx context.Context, id, name string, wait time.Duration, options any) (link.Grant, error) {
+	return s.AcquireClaim(ctx, id, link.Claim{Name: name}, wait, options)
+}
+
+func (s forwardingService) AcquireClaim(ctx context.Context, id string, c link.Claim, wait time.Duration, options any) (link.Grant, error) {
+	args, err := s.node.manager.CheckAcquire(ctx, []string{c.Name}, options.([]session.AcquireOption))
+	if err != nil {
+		return link.Grant{}, err
+	}
+	o := &args.Options
+	r, err := s.forward(ctx, discovery.RetryAfterFailure, serviceRequest{
+		Op: opAcquire, Session: id, Claim: c, Wait: wait,
+		Mode: o.Mode, Permits: o.Permits, Limit: o.Limit, MaxQueue: o.MaxQueue, Delay: o.Delay, Value: o.Value,
+	})
+	return r.Grant, err
+}
+
+func (s forwardingService) Release(ctx context.Context, id, name string, token fencing.Token) error {
+	return s.ReleaseClaim(ctx, id, link.Claim{Name: name}, token)
+}
+
+func (s forwardingService) ReleaseClaim(ctx context.Context, id string, c link.Claim, token fencing.Token) error {
+	if err := check.ContextAndName(ctx, c.Name); err != nil {
+		return err
+	}
+	_, err := s.forward(ctx, discovery.RetryNever, serviceRequest{Op: opRelease, Session: id, Claim: c, Token: token})
+	return err
+}
+
+// Page reads through the instance's own client, as Describe and Watch do.
+func (s forwardingService) Page(ctx context.Context, prefix, after string) (any, error) {
+	return lockservice.Page(ctx, s.node.reader, prefix, after)
+}
+
+func (s forwardingService) forward(ctx context.Context, retry discovery.Retry, request serviceRequest) (r serviceResponse, err error) {
+	request.CallerName, request.CallerHost, request.MaxClients = []byte(s.caller.Name), s.caller.Host, s.caller.MaxClients
+	request.Quotas, _ = s.caller.Quotas.([]locktype.Quota)
+	arrived := s.node.manager.LeaseClock()
+	response, err := s.node.forwarder.Forward(ctx, retry, func() (json.RawMessage, error) {
+		attempt := request
+		attempt.Age = s.node.manager.LeaseClock() - arrived
+		return json.Marshal(forwardedCall{Method: methodService, Service: &attempt})
+	})
+	if err != nil && ctx.Err() != nil {
+		return r, s.node.manager.NoResponseError(ctx.Err())
+	} else if err != nil {
+		return r, err
+	}
+	if err := json.Unmarshal(response, &r); err != nil {
+		return serviceResponse{}, fmt.Errorf("%w: the response to a forwarded call: %w", errs.ErrFormat, err)
+	}
+	if r.Error != nil {
+		return r, r.Error
+	}
+	return r, nil
+}
