@@ -30,10 +30,16 @@ func (c *Conn) Push(group int, e wire.Entry) {
 	if out := outboxOf(stream); out != nil {
 		c.recordPushAndAckEarlier(out, group, e.Batch)
 	}
-	buf := frameBuffers.Get().(*[]byte)
-	*buf = wire.AppendEntry(append((*buf)[:0], protocol.FrameEntry, byte(group)), &e)
+	buf := entryFrame(group, &e)
 	sendOrClose(stream, *buf)
 	frameBuffers.Put(buf)
+}
+
+// entryFrame encodes an entry in a buffer from frameBuffers.
+func entryFrame(group int, e *wire.Entry) *[]byte {
+	buf := frameBuffers.Get().(*[]byte)
+	*buf = wire.AppendEntry(append((*buf)[:0], protocol.FrameEntry, byte(group)), e)
+	return buf
 }
 
 // A pushedBatch records the last batch (the commands of one log entry) that Push sent to a Raft group.
@@ -94,11 +100,9 @@ func (c *Conn) ReconnectedSince(since time.Duration) bool {
 
 // Holds implements session.Backend. It asks the server whether the lock request currently holds its lock.
 func (c *Conn) Holds(ctx context.Context, req session.RequestRef) (bool, error) {
-	info, err := c.Describe(ctx, req.Name)
-	return slices.ContainsFunc(info.Holders, func(holder locktype.Holder) bool {
-		acquiredBySeq := holder.Hold // the sequence number of the request that acquired the lock
-		return holder.Session == req.Session && acquiredBySeq == req.Seq
-	}), err
+	hold := protocol.HoldRef{Session: req.Session, Seq: req.Seq}
+	found, err := fetch[protocol.Holders](ctx, c, protocol.Query{Kind: protocol.QueryLock, Name: req.Name, Holder: hold}, c.manager.GroupOf(req.Name))
+	return slices.Contains(found.Holders, hold), err
 }
 
 // Blocker implements session.Backend. It returns the "lock is held" error for a request that is still waiting. The

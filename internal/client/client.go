@@ -43,9 +43,10 @@ type Client struct {
 	checkReplaced func(*protocol.Welcome) error
 	claimsFrom    atomic.Int64 // the highest Welcome.ClaimsFrom so far
 
-	router       slotRouter  // chooses the connection that carries each slot link
-	mainConn     *muxConn    // the main link, multiplexed; nil if its replica cannot multiplex
-	canMultiplex atomic.Bool // whether the replica of the latest link can multiplex
+	hosted       func(protocol.ClusterRef) *HostedReplica // set for an instance; returns nil unless it hosts a replica of that cluster
+	router       slotRouter                               // chooses the connection that carries each slot link
+	mainConn     *muxConn                                 // the main link, multiplexed; nil if its replica cannot multiplex
+	canMultiplex atomic.Bool                              // whether the replica of the latest link can multiplex
 }
 
 // Config holds the options of a Client. The first handshake overwrites Process.ReplicaID and Process.ElectionTimeout
@@ -213,9 +214,9 @@ func (c *Client) verifyNext(_ link.Stream, w *protocol.Welcome) error {
 func (c *Client) multiplex(l establishedLink) establishedLink {
 	out, w := newOutbox(c.meter.Stream(l.stream)), &l.welcome
 	c.canMultiplex.Store(w.SupportsStreams)
-	c.router.recordOwners(w.Owners)
+	c.router.ownersChanged(w.Owners)
 	if c.mainConn = nil; w.SupportsStreams {
-		c.mainConn = c.router.add(w.Replica, out, 0 /* no idle timeout */)
+		c.mainConn = c.router.add(&muxConn{out: out, replica: w.Replica, revision: w.Revision, binding: c.cluster.binding.Load()}, 0 /* no idle timeout */)
 	}
 	l.stream = out
 	return l
@@ -223,9 +224,13 @@ func (c *Client) multiplex(l establishedLink) establishedLink {
 
 // serve implements clientHooks.
 func (c *Client) serve(stream link.Stream, done <-chan struct{}, ended func(error)) {
-	c.Manager.Goroutines.Go(func() { c.monitorLink(stream, done) })
+	silence := &silenceDetector{conn: c.mainConn}
+	c.Manager.Goroutines.Go(func() { c.monitorLink(stream, silence, done) })
 	c.Manager.Goroutines.Go(func() {
-		err := receiveLoop(stream, c.handleFrame)
+		err := receiveLoop(stream, func(frame []byte) error {
+			silence.received.Store(true)
+			return c.handleFrame(frame)
+		})
 		if c.slowSwitch.slow.Store(false); c.mainConn != nil {
 			c.mainConn.Close()
 		}
@@ -249,6 +254,13 @@ func (c *Client) handleFrame(frame []byte) error {
 		leader, err := c.handleLeader(frame)
 		c.slowSwitch.slow.Store(leader.Slow)
 		return err
+	case protocol.FrameOwners:
+		var owners []uint64
+		if err := protocol.ReadJSON(frame, &owners); err != nil {
+			return err
+		}
+		c.router.ownersChanged(owners)
+		return nil
 	case protocol.FrameCluster:
 		var cluster protocol.ClusterRef
 		if err := protocol.ReadJSON(frame, &cluster); err != nil {
@@ -260,13 +272,10 @@ func (c *Client) handleFrame(frame []byte) error {
 	return c.Conn.handleFrame(frame)
 }
 
-// monitorLink closes the link if its renewals time out or its replica is slow.
-func (c *Client) monitorLink(stream link.Stream, done <-chan struct{}) {
+// monitorLink closes the link if its renewals time out, or its replica is slow or silent.
+func (c *Client) monitorLink(stream link.Stream, silence *silenceDetector, done <-chan struct{}) {
 	m := c.Manager
-	timeLeft := func() (left time.Duration, keepMonitoring bool) {
-		if c.maybeLeaveSlowReplica(stream) {
-			return 0, false
-		}
+	timeLeft := func() (left time.Duration) {
 		left = math.MaxInt64
 		for _, g := range m.Groups() {
 			// A replica may delay a renewal by batchDelay, to batch it with others. Allow for that even on a new link:
@@ -275,10 +284,18 @@ func (c *Client) monitorLink(stream link.Stream, done <-chan struct{}) {
 			lease, batchDelay := g.Lease(), protocol.RenewalBatchDelay(c.hello.TTL, m.ElectionTimeout)
 			left = min(left, c.ackTimeLeft(lease, lease.Renewed, batchDelay)+c.cpuStarvationSlack(ackWakeups))
 		}
-		return left, true
+		return left
 	}
-	if c.awaitRenewalTimeout(done, timeLeft) {
-		stream.Close()
+	// A session with a shorter TTL may be opened meanwhile. A TTL is at least five election timeouts, so checking once per
+	// election timeout notices that session in time.
+	for left := time.Duration(0); m.Sleep(min(left, m.ElectionTimeout), done) && !proc.IsClosed(done); {
+		if c.maybeLeaveSlowReplica(stream) || c.maybeLeaveSilentReplica(stream, silence, timeLeft) {
+			return
+		}
+		if left = c.confirmTimeLeft(timeLeft); left <= 0 {
+			stream.Close()
+			return
+		}
 	}
 }
 

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -10,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
@@ -44,6 +45,10 @@ type Conn struct {
 	shortLinkBackoff backoff.Exponential // advances with each consecutive link that ends at once
 	sessionsLost     bool                // the cluster or the slot's lock table was replaced, so the next server has none of our sessions
 
+	querySem       *semaphore.Weighted // see protocol.MaxQueries
+	revision       atomic.Int64        // protocol revision of the latest server
+	lastResponseAt atomic.Int64        // the uptime at which a query last made progress
+
 	// mu guards the fields below. It is acquired after manager.Mu.
 	mu            sync.Mutex
 	stream        atomic.Pointer[link.Stream]       // the current link, or nil; read without mu
@@ -53,6 +58,7 @@ type Conn struct {
 	pushed        []pushedBatch                     // by Raft group: the last batch of commands sent to the server
 	lastQuery     uint64                            // number of the last query
 	pending       map[uint64]chan protocol.Response // response channels of the pending queries, by query number
+	partial       [protocol.ResponseQueues][]byte   // the incomplete response in each of the server's queues
 }
 
 // clientHooks are the methods in which a Client and a SlotClient differ.
@@ -80,12 +86,16 @@ type overridableMethods interface {
 }
 
 func newConn(cfg proc.Config, hooks clientHooks) *Conn {
+	if cfg.Scheduling == nil {
+		cfg.Scheduling = proc.NewSchedulingMeter(nil)
+	}
 	return &Conn{
-		hooks: hooks, jitter: cfg.Jitter, scheduling: cmp.Or(cfg.Scheduling, proc.NewSchedulingMeter(nil)), log: cfg.Log,
-		pending: make(map[uint64]chan protocol.Response), shortLinkBackoff: backoff.Default(),
+		hooks: hooks, jitter: cfg.Jitter, scheduling: cfg.Scheduling, log: cfg.Log,
+		pending: make(map[uint64]chan protocol.Response), shortLinkBackoff: backoff.Default(), querySem: semaphore.NewWeighted(protocol.MaxQueries),
 		hello: protocol.Hello{
 			Secret: newSecret(), TTL: min(cfg.SessionTTL.Truncate(time.Millisecond), limits.MaxClientTTL),
-			Level: cfg.MaxLevel, // the highest feature level (log format version) that this process supports
+			Revision: protocol.Revision,
+			Level:    cfg.MaxLevel, // the highest feature level (log format version) that this process supports
 		},
 	}
 }
@@ -157,6 +167,7 @@ func (c *Conn) serveLink(l establishedLink) {
 		m.BeginIncarnation(client, c.hello.FirstBatch)
 	}
 	m.SetPath(relayOf(stream), replica)
+	c.revision.Store(int64(l.welcome.Revision))
 	c.setLink(stream)
 	start, done, cancelClose := m.Uptime(), make(chan struct{}), context.AfterFunc(m.Ctx, stream.Close)
 	m.Goroutines.Add(1)
@@ -200,6 +211,7 @@ func (c *Conn) setLink(stream link.Stream) {
 	c.linkChangedAt = c.manager.LeaseClock()
 	c.stream.Store(nil)
 	clear(c.pushed)
+	clear(c.partial[:])
 	if stream != nil {
 		c.stream.Store(&stream)
 		c.manager.Changed.Notify() // wake the queries that wait for a link

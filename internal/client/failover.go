@@ -130,29 +130,18 @@ func (c *Conn) cpuStarvationSlack(wakeups int) time.Duration {
 	return slack
 }
 
-// awaitRenewalTimeout waits until the acknowledgment of a lease renewal is overdue on the current link, and then
-// returns true. The replica may be partitioned, or the link may be dropping data. It returns false once done is closed
-// or timeLeft ends the monitoring.
-func (c *Conn) awaitRenewalTimeout(done <-chan struct{}, timeLeft func() (left time.Duration, keepMonitoring bool)) bool {
-	m := c.manager
-	for wait := time.Duration(0); m.Sleep(wait, done) && !proc.IsClosed(done); {
-		left, keepMonitoring := timeLeft()
-		if keepMonitoring && left <= 0 {
-			c.scheduling.Probe() // yields, so an acknowledgment that has only been waiting for a CPU is read first
-			left, keepMonitoring = timeLeft()
-		}
-		if !keepMonitoring {
-			break
-		}
-		if left <= 0 {
-			m.Log.Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelWarn), "no renewal succeeds over this link: trying another replica")
-			return true
-		}
-		// A session with a shorter TTL may be opened meanwhile. A TTL is at least five election timeouts, so checking
-		// once per election timeout notices that session in time.
-		wait = min(left, m.ElectionTimeout)
+// confirmTimeLeft returns the time until the acknowledgment of a renewal is overdue, as timeLeft computes it. The caller
+// must close the link unless the result is positive: the replica may be partitioned, or the link may be dropping data.
+func (c *Conn) confirmTimeLeft(timeLeft func() time.Duration) time.Duration {
+	if left := timeLeft(); left > 0 {
+		return left
 	}
-	return false
+	c.scheduling.Probe() // yields, so an acknowledgment that has only been waiting for a CPU is read first
+	left := timeLeft()
+	if m := c.manager; left <= 0 {
+		m.Log.Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelWarn), "no renewal succeeds over this link: trying another replica")
+	}
+	return left
 }
 
 // ackTimeLeft returns how much longer the client waits for a renewal to be acknowledged over the current link.

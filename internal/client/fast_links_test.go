@@ -34,7 +34,7 @@ func releaseAll(t *testing.T, holds []*quorumlock.Hold) {
 
 // makeBusy has a client send enough to the slots of some holds to earn direct connections, and waits for its links to move.
 func makeBusy(t *testing.T, holds ...*quorumlock.Hold) {
-	for i := range 256 {
+	for i := range 400 {
 		require.NoError(t, holds[i%len(holds)].Validate(simtest.Soon(t)))
 	}
 	simtest.Elapse(quorumlock.DefaultElectionTimeout)
@@ -117,8 +117,8 @@ func TestFastLinkIsRelayedWhenTheDirectWayFails(t *testing.T) {
 	})
 }
 
-// The handshake takes one round trip, and the session, its renewal and the acquire share the next.
-func TestFirstFastAcquireTakesTwoRoundTrips(t *testing.T) {
+// The enrollment, the session, its renewal and the acquire share a frame.
+func TestFirstFastAcquireTakesOneRoundTrip(t *testing.T) {
 	const trip = 50 * time.Millisecond
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		simtest.Acquired(t, l.Node(1), simtest.NameInSlot(0, 1)) // so that the slot has an owner
@@ -128,7 +128,7 @@ func TestFirstFastAcquireTakesTwoRoundTrips(t *testing.T) {
 		client.Way.SetFaults(simtest.Slow(trip))
 		began := time.Now()
 		simtest.Acquired(t, client.Node, simtest.NameInSlot(0, 0))
-		require.Equal(t, 2*trip, time.Since(began))
+		require.Equal(t, trip, time.Since(began))
 		require.EqualValues(t, 1, client.Dials.Load())
 		client.Way.SetFaults(lab.Faults{})
 	})

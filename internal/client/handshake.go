@@ -123,10 +123,14 @@ func (c *Conn) attempt(ctx context.Context, h handshake, timeout time.Duration) 
 		l.stream.Close()
 		return l, err
 	}
+	c.recordHandshake(l.welcome.Replica, time.Since(start))
+	return l, nil
+}
+
+func (c *Conn) recordHandshake(replica uint64, took time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.replica, c.handshakeTime = l.welcome.Replica, time.Since(start)
-	return l, nil
+	c.replica, c.handshakeTime = replica, took
 }
 
 // withContextError makes the result of an attempt match the error of ctx, if that has ended. err may be nil.

@@ -18,9 +18,9 @@ type InstanceClient struct {
 
 // NewInstanceClient returns a client for a cluster with the given number of Raft groups. Its calls wait until it has a
 // link. The caller must then call Start.
-func NewInstanceClient(cfg Config, groups int, route link.Route) *InstanceClient {
+func NewInstanceClient(cfg Config, groups int, route link.Route, hosted func(protocol.ClusterRef) *HostedReplica) *InstanceClient {
 	c := newClient(cfg, route)
-	c.retryNow = make(chan struct{}, 1)
+	c.retryNow, c.hosted = make(chan struct{}, 1), hosted
 	c.checkReplaced = func(w *protocol.Welcome) error {
 		if !w.WouldAccept {
 			return errors.New(w.RejectReason)

@@ -87,7 +87,7 @@ func TestLargeReadOnASlowLinkCostsNoLock(t *testing.T) {
 				if e.Kind == quorumlock.EventMissed {
 					break
 				}
-				seen++
+				seen += len(e.Locks)
 			}
 			return seen, errors.New("the watch restarted or ended before it had caught up")
 		},

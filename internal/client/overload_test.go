@@ -17,13 +17,18 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
 func TestOverloadedClientTakesTurns(t *testing.T) {
 	const trip = 400 * time.Millisecond
-	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
-		c := client()
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		var o quorumlock.Options
+		probe.InstallSchedulingDelay(&o, func() time.Duration { return 20 * time.Millisecond })
+		c, err := simtest.OpenClient(simtest.Soon(t), o, l.Dial)
+		require.NoError(t, err)
+		defer c.Close()
 		c.Stats() // which starts the counting
 		releaseAll(t, append(holdInEachSlot(t, c), simtest.Acquired(t, c, "first")))
 		l.Way.SetFaults(simtest.Slow(trip))

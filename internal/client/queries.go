@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
@@ -91,7 +92,7 @@ func (c *Conn) query(ctx context.Context, q protocol.Query, v any) error {
 		switch {
 		case m.Err() != nil:
 			return m.Err()
-		case ctx.Err() != nil && m.Uptime()-start >= m.ElectionTimeout:
+		case ctx.Err() != nil && m.Uptime()-max(start, time.Duration(c.lastResponseAt.Load())) >= m.ElectionTimeout:
 			return errs.WithContext(c.NoQuorum(), ctx.Err())
 		case ctx.Err() != nil:
 			return m.NoResponseError(ctx.Err())
@@ -101,6 +102,15 @@ func (c *Conn) query(ctx context.Context, q protocol.Query, v any) error {
 
 // queryOnce sends q and waits for the response, without retrying. ok is false if no response arrived.
 func (c *Conn) queryOnce(ctx context.Context, q protocol.Query) (resp protocol.Response, ok bool) {
+	// A burst waits here, where it delays no renewal and the server need not refuse it.
+	weight := int64(1)
+	if c.revision.Load() == 0 {
+		weight = protocol.MaxQueries / protocol.MaxQueriesAtRevision0
+	}
+	if c.querySem.Acquire(ctx, weight) != nil {
+		return resp, false
+	}
+	defer c.querySem.Release(weight)
 	pq := c.startQuery(ctx, q, 1 /* window */)
 	if pq == nil {
 		return resp, false
@@ -161,6 +171,13 @@ func (pq *pendingQuery) receive(ctx context.Context) (resp protocol.Response, ok
 	return resp, ok
 }
 
+// hasQueries reports whether a query is pending.
+func (c *Conn) hasQueries() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.pending) > 0
+}
+
 // unregister stops the delivery of responses to this query.
 func (pq *pendingQuery) unregister() {
 	pq.conn.mu.Lock()
@@ -169,7 +186,14 @@ func (pq *pendingQuery) unregister() {
 }
 
 // deliverResponse passes a response to its pending query, or drops it if the query was abandoned.
-func (c *Conn) deliverResponse(resp protocol.Response) error {
+func (c *Conn) deliverResponse(encoded []byte) error {
+	var resp protocol.Response
+	if err := json.Unmarshal(encoded, &resp); err != nil {
+		return fmt.Errorf("%w: %.256v", protocol.ErrMalformed, err)
+	}
+	if !resp.ServerFailed {
+		c.lastResponseAt.Store(int64(c.manager.Uptime()))
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	responses := c.pending[resp.Number]

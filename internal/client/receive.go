@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"errors"
 	"sync"
 
@@ -51,13 +52,37 @@ func (c *Conn) handleFrame(frame []byte) error {
 		}
 		c.manager.ApplyRejection(&rejection)
 	case protocol.FrameResponse:
-		var resp protocol.Response
-		if err := protocol.ReadJSON(frame, &resp); err != nil {
-			return err
-		}
-		return c.deliverResponse(resp)
+		return c.deliverResponse(frame[1:])
+	case protocol.FrameResponses:
+		return c.handleChunk(frame)
 	}
 	return nil // a newer server may send frames that this version does not know
+}
+
+// handleChunk delivers the responses that a protocol.ResponseChunk completes.
+func (c *Conn) handleChunk(frame []byte) error {
+	chunk, err := protocol.ReadResponseChunk(frame)
+	if err != nil {
+		return err
+	}
+	if stream := c.Current(); chunk.WantAck && stream != nil {
+		c.lastResponseAt.Store(int64(c.manager.Uptime()))
+		sendOrClose(stream, protocol.ChunkAck)
+	}
+	c.mu.Lock()
+	var complete []byte
+	partial, end := &c.partial[chunk.Queue], bytes.LastIndexByte(chunk.Data, '\n')+1
+	if end > 0 {
+		complete, *partial = append(*partial, chunk.Data[:end]...), nil
+	}
+	*partial = append(*partial, chunk.Data[end:]...)
+	c.mu.Unlock()
+	for response := range bytes.Lines(complete) {
+		if err := c.deliverResponse(response); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // handleLeader records the leader of a group, and whether the server has lost its quorum.

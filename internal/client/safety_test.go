@@ -200,7 +200,10 @@ func TestCountedNumberKeepsItsName(t *testing.T) {
 
 // openSlotOver opens a client of a slot for a node, as the fast tier does, over links of the test's own.
 func openSlotOver(n *quorumlock.Node, slot int, dial link.Dial) (*session.Manager, error) {
-	c, err := client.OpenSlot(probe.Parts(n).Manager, slot, dial, func() (sessions.ID, bool) { return sessions.ID{}, false })
+	m := probe.Parts(n).Manager
+	c := client.NewSlotClient(client.SlotConfig{Slot: slot, Parent: m, Timer: client.NewSlotTimer(m.Env), Route: client.SlotRoute{Dial: dial},
+		Host: func() (sessions.ID, bool) { return sessions.ID{}, false }})
+	err := c.Connect()
 	if err != nil {
 		return nil, err
 	}

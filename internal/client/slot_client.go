@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/protocol/mux"
 	"github.com/quorumlock/quorumlock/internal/session"
@@ -16,51 +18,132 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A SlotClient is a process's client of one slot of the fast tier. A slot is a partition of that tier's lock names,
-// whose lock table one replica, its owner, keeps in memory. Every process, with or without a replica, has one
-// SlotClient for each slot that it uses. The SlotClient reaches the owner over a link (connection).
+// A SlotClient is a process's client of one slot. Every process, with or without a replica, has one for each slot that it
+// uses.
 type SlotClient struct {
 	*Conn
 	Manager *session.SlotManager
 
-	dial            link.Dial
-	tableName       string      // name of the slot's lock table; changes when the table is lost
+	cfg             SlotConfig
+	tableName       string      // name of the slot's lock table; changes when the table is lost; "" until an owner has answered
 	dormancyAllowed atomic.Bool // whether the current owner lets an idle client stop renewing
 }
 
-// OpenSlot connects to a slot and returns a running client. parent is the process's session manager in the strict
-// (Raft) tier. host returns the ID of the replica in this process, if any; see session.SlotConfig.Host.
-func OpenSlot(parent *session.Manager, slot int, dial link.Dial, host func() (sessions.ID, bool)) (*SlotClient, error) {
-	cfg := parent.Config
-	cfg.Log = parent.Log.With("slot", slot)
-	c := &SlotClient{dial: dial}
-	c.Conn = newConn(cfg, c)
+// A SlotConfig has the parameters of a SlotClient.
+type SlotConfig struct {
+	Slot   int
+	Parent *session.Manager // the process's session manager in the strict tier
+	Timer  *SlotTimer
+	Route  SlotRoute
+	Host   func() (sessions.ID, bool) // see session.SlotConfig.Host
+}
+
+// A SlotRoute opens the links of one SlotClient.
+type SlotRoute struct {
+	Dial link.Dial
+	open func(*protocol.SlotOpen) *slotLink // returns nil if no connection takes a SlotOpen; nil in a replica
+}
+
+var discardLog = slog.New(slog.DiscardHandler)
+
+// NewSlotClient returns a client that is not connected. The caller must call Open and, if that fails, Connect.
+func NewSlotClient(cfg SlotConfig) *SlotClient {
+	c := &SlotClient{cfg: cfg}
+	c.Conn = newConn(cfg.Parent.Config, c)
 	// c.log receives only warnings about handshakes. Discard them, since a failed link matters only if a session is
 	// lost.
-	c.hello.WantsDormancy, c.log = true, slog.New(slog.DiscardHandler)
-	l, env, err := c.open(parent.Ctx, cfg, nil /* quotas */, handshake{
-		dial: dial, verify: c.verifyFirst, policy: firstConnectPolicy{electionTimeout: cfg.ElectionTimeout, scheduling: c.scheduling},
-	})
-	if err != nil {
-		return nil, err
+	c.hello.WantsDormancy, c.log = true, discardLog
+	return c
+}
+
+// Open starts the client without a handshake, so that its first batch opens the slot. It does not block, and reports false
+// if no connection allows that.
+func (c *SlotClient) Open() bool {
+	if c.cfg.Route.open == nil {
+		return false
 	}
-	c.Manager = session.NewSlot(env, parent, session.SlotConfig{Slot: slot, ProcessTTL: c.hello.TTL, Host: host}, c)
-	c.attach(c.Manager.RemoteManager, c.Manager /* overrides some methods of RemoteManager */)
+	h := &c.hello
+	l := c.cfg.Route.open(&protocol.SlotOpen{Secret: [sha256.Size]byte(h.Secret), TTL: h.TTL, Level: h.Level, SentAt: c.cfg.Parent.Clock.Now().UnixMilli()})
+	if l == nil {
+		return false
+	}
+	h.Attempt++
+	c.newManager(proc.New(c.processConfig()))
+	c.Manager.UseProvisionalID()
+	c.start(c.prepare(establishedLink{l, protocol.Welcome{Client: protocol.ProvisionalID, Revision: 1, DormancyAllowed: true}}))
+	return true
+}
+
+// handleOpened handles the first frame of the link that Open began.
+func (c *SlotClient) handleOpened(l *slotLink, frame []byte) error {
+	opened, err := protocol.ReadSlotOpened(frame)
+	if err != nil {
+		return err
+	}
+	m := c.Manager
+	c.tableName, c.hello.Client = l.tableName(opened.Table), opened.Client.Replica
+	l.router().onWelcome(l, opened.Owner)
+	c.recordHandshake(opened.Owner, m.Uptime())
+	m.SetPath(relayOf(l), opened.Owner)
+	m.Groups()[0].Machine.SetClientLevel(opened.Level)
+	m.AssignID(opened.Client, opened.Owner)
+	return nil
+}
+
+// Connect starts the client once the slot's owner has accepted its handshake.
+func (c *SlotClient) Connect() error {
+	l, env, err := c.open(c.cfg.Parent.Ctx, c.processConfig(), nil /* quotas */, c.firstHandshake())
+	if err != nil {
+		return err
+	}
+	c.newManager(env)
 	c.setIncarnation(&l.welcome)
 	c.start(c.prepare(l))
-	return c, nil
+	return nil
+}
+
+func (c *SlotClient) processConfig() proc.Config {
+	cfg := c.cfg.Parent.Config
+	cfg.Log = cfg.Log.With("slot", c.cfg.Slot)
+	return cfg
+}
+
+func (c *SlotClient) newManager(env *proc.Env) {
+	c.Manager = session.NewSlot(env, c.cfg.Parent, session.SlotConfig{Slot: c.cfg.Slot, ProcessTTL: c.hello.TTL, Host: c.cfg.Host}, c)
+	c.attach(c.Manager.RemoteManager, c.Manager /* overrides some methods of RemoteManager */)
+}
+
+func (c *SlotClient) firstHandshake() handshake {
+	return handshake{
+		dial: c.cfg.Route.Dial, verify: c.verifyFirst, policy: firstConnectPolicy{electionTimeout: c.cfg.Parent.ElectionTimeout, scheduling: c.scheduling},
+	}
 }
 
 // reconnect implements clientHooks. It dials until the slot's current owner accepts the client.
 func (c *SlotClient) reconnect() (establishedLink, error) {
+	if c.tableName == "" {
+		return c.connectAfterOpen()
+	}
 	l, err := c.connect(c.Manager.Ctx, handshake{
-		dial:   func(ctx context.Context) (link.Stream, error) { return c.redial(ctx, c.dial) },
+		dial:   func(ctx context.Context) (link.Stream, error) { return c.redial(ctx, c.cfg.Route.Dial) },
 		verify: c.verifyNext, policy: failoverPolicy{c.Conn, c.slack}, previousLinkOutage: c.Manager.OutageSummary(),
 		unreachableText: "the replica that serves this fast name does not answer, and no other has taken over yet",
 	})
 	if err != nil {
 		return l, err
 	}
+	return c.prepare(l), nil
+}
+
+// connectAfterOpen makes a handshake after Open got no answer. The secret is the same, so the snapshot shows whether the
+// first batch was applied.
+func (c *SlotClient) connectAfterOpen() (establishedLink, error) {
+	l, err := c.connect(c.Manager.Ctx, c.firstHandshake())
+	if err != nil {
+		c.Manager.Fail(err)
+		return l, err
+	}
+	c.Manager.AssignID(l.welcome.Client, l.welcome.Replica)
 	return c.prepare(l), nil
 }
 
@@ -103,7 +186,7 @@ func (c *SlotClient) verifyNext(stream link.Stream, w *protocol.Welcome) error {
 func (c *SlotClient) prepare(l establishedLink) establishedLink {
 	c.dormancyAllowed.Store(l.welcome.DormancyAllowed)
 	// Only a dedicated connection to an owner of an older version, which cannot multiplex, has no send queue yet.
-	if outboxOf(l.stream) == nil && muxStreamOf(l.stream) == nil && !link.IsPipe(l.stream) {
+	if outboxOf(l.stream) == nil && muxStreamOf(l.stream) == nil && !link.IsPipe(unwrap(l.stream)) {
 		l.stream = newOutbox(l.stream)
 	}
 	return l
@@ -111,18 +194,16 @@ func (c *SlotClient) prepare(l establishedLink) establishedLink {
 
 // serve implements clientHooks. Where possible it handles frames in the goroutine that delivers them, which saves a
 // goroutine switch.
-func (c *SlotClient) serve(stream link.Stream, done <-chan struct{}, ended func(error)) {
+func (c *SlotClient) serve(stream link.Stream, _ <-chan struct{}, ended func(error)) {
 	consumer := ownerConsumer{client: c, ended: ended}
 	consumer.link, _ = stream.(*slotLink)
-	if monitor := func() { c.monitorLink(stream, done) }; !c.Manager.ParkLinkMonitor(monitor, done) {
-		c.Manager.Goroutines.Go(monitor)
-	}
+	c.cfg.Timer.advance(c, c.Manager.ElectionTimeout/4) // a new link has a shorter timeout
 	if s := muxStreamOf(stream); s != nil {
 		mux.Consume(s, consumer)
 		return
 	}
-	// If the link is an in-process pipe, this also lets the owner call c.ApplyNotices directly.
-	link.SetInlineHandler(stream, consumer.TryHandle, c)
+	// If the link is an in-process pipe, this also lets the owner call ApplyNotices directly.
+	link.SetInlineHandler(unwrap(stream), consumer.TryHandle, consumer)
 	c.Manager.Goroutines.Go(func() { mux.Consume(stream, consumer) })
 }
 
@@ -137,33 +218,85 @@ type ownerConsumer struct {
 func (c ownerConsumer) TryHandle(frame []byte) bool { return c.Handle(frame) == nil }
 
 func (c ownerConsumer) Handle(frame []byte) error {
-	// The context is canceled if the process has switched to another cluster since the link was opened.
-	if c.link != nil && c.link.clusterBinding.ctx.Err() != nil {
-		return c.link.clusterBinding.ctx.Err()
+	if err := c.link.check(); err != nil {
+		return err
+	}
+	if c.link != nil && !c.link.checked {
+		err := c.client.handleOpened(c.link, frame)
+		c.link.checked = err == nil
+		return err
 	}
 	return c.client.handleFrame(frame)
 }
 
+// ApplyNotices implements protocol.InProcessClient.
+func (c ownerConsumer) ApplyNotices(notices []wire.Notice) {
+	if c.link.check() == nil {
+		c.client.Manager.ApplyNotices(0 /* the slot's only group */, notices)
+	}
+}
+
 func (c ownerConsumer) Ended(err error) { c.ended(err) }
 
-// monitorLink closes the link if its renewals time out. It exits while the client is dormant (idle and not renewing),
-// and is restarted when the client wakes.
-func (c *SlotClient) monitorLink(stream link.Stream, done <-chan struct{}) {
-	m := c.Manager
-	timeLeft := func() (left time.Duration, keepMonitoring bool) {
-		restartOnWake := func() { c.monitorLink(stream, done) }
-		if parked := m.ParkLinkMonitor(restartOnWake, done); parked {
-			return 0, false
+// SchedulePoll implements session.SlotLink.
+func (c *SlotClient) SchedulePoll(delay time.Duration) { c.cfg.Timer.schedule(c, delay) }
+
+// CancelPoll implements session.SlotLink.
+func (c *SlotClient) CancelPoll() { c.cfg.Timer.cancel(c) }
+
+// enqueueRenewal sends a renewal, or queues it on a multiplexed stream and returns that for the caller to flush.
+func (c *SlotClient) enqueueRenewal(poll *session.Poll) *mux.Stream {
+	stream := c.Current()
+	if s := muxStreamOf(stream); s != nil {
+		enqueue := (*mux.Stream).TrySendWithin
+		if l, ok := stream.(*slotLink); ok && poll.Deferrable && l.sharedConn != nil && l.sharedConn.revision >= 1 {
+			enqueue = (*mux.Stream).TrySendDeferrable
+		}
+		buf := entryFrame(0, &poll.Renewal)
+		defer frameBuffers.Put(buf)
+		if enqueue(s, *buf, protocol.SlotRenewalDelay(c.Manager.ElectionTimeout)) {
+			return s
+		}
+	}
+	c.Propose(c.Manager.Ctx, 0, wire.AppendEntry(nil, &poll.Renewal))
+	return nil
+}
+
+// checkLink closes the link if its renewals have timed out, and otherwise schedules a poll for that time.
+func (c *SlotClient) checkLink() {
+	m, stream := c.Manager, c.Current()
+	if stream == nil {
+		return
+	}
+	opening := m.ID() == protocol.ProvisionalID
+	left := c.confirmTimeLeft(func() time.Duration {
+		if opening {
+			return protocol.HandshakeTimeout(m.ElectionTimeout) - m.Uptime() + c.slack(ackWakeups)
 		}
 		lease := m.Groups()[0].Lease()
-		return c.ackTimeLeft(lease, max(lease.Renewed, m.WokeAt()), 0 /* batchDelay */) + c.slack(ackWakeups), true
+		return c.ackTimeLeft(lease, max(lease.Renewed, m.WokeAt()), 0 /* batchDelay */) + c.slack(ackWakeups)
+	})
+	if left > 0 {
+		c.cfg.Timer.advance(c, max(left, time.Millisecond))
+		return
 	}
-	if c.awaitRenewalTimeout(done, timeLeft) {
-		if l, ok := stream.(*slotLink); ok {
-			l.router().onTimeout(l)
-		}
-		stream.Close()
+	if l, ok := stream.(*slotLink); ok && !opening { // an open mostly waits for an owner
+		l.router().onTimeout(l)
 	}
+	m.Go(stream.Close)
+}
+
+// OwnerChanged closes the link if it leads to another replica than the given owner. That replica may be dead.
+func (c *SlotClient) OwnerChanged(owner uint64) {
+	if stream, linked := c.Current(), c.linkedReplica(); stream != nil && owner != 0 && linked != 0 && linked != owner {
+		c.Manager.Go(stream.Close)
+	}
+}
+
+// InContact implements session.Backend. A link that is being opened or replaced is no outage, unless that takes long.
+func (c *SlotClient) InContact(group int) bool {
+	m := c.Manager
+	return c.Conn.InContact(group) || c.ReconnectedSince(m.LeaseClock()-m.ElectionTimeout) && c.cfg.Parent.AllGroupsInContact()
 }
 
 // slack returns the extra time to add to the timeout of an operation. wakeups is the number of times that a goroutine
@@ -217,17 +350,9 @@ func (c *SlotClient) Propose(_ context.Context, group int, entry []byte) {
 // Push implements session.Link. Unlike Propose, it takes an unencoded entry, so an owner in this process can apply the
 // entry directly.
 func (c *SlotClient) Push(group int, e wire.Entry) {
-	if owner, ok := link.InProcessPeer(c.Current()).(protocol.InProcessServer); ok {
-		owner.SubmitEntry(group, e)
-		return
+	if owner, ok := link.InProcessPeer(unwrap(c.Current())).(protocol.InProcessServer); !ok || !owner.SubmitEntry(group, e) {
+		c.Conn.Push(group, e)
 	}
-	c.Conn.Push(group, e)
-}
-
-// ApplyNotices implements protocol.InProcessClient. It passes notices (the effects of applied entries) to the session
-// manager.
-func (c *SlotClient) ApplyNotices(notices []wire.Notice) {
-	c.Manager.ApplyNotices(0 /* the slot's only group */, notices)
 }
 
 // MayPropose implements session.Backend. Besides a client's commands it allows Revoke and Evict, because a replica also
@@ -257,11 +382,7 @@ func (c *SlotClient) ActivityCount() uint64 {
 
 // Retire makes the client refuse further use, unless it has a lock request or a query. It reports whether it did.
 func (c *SlotClient) Retire() bool {
-	return c.Manager.Retire(func() bool {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		return len(c.pending) > 0
-	})
+	return c.Manager.Retire(c.hasQueries)
 }
 
 // Shutdown closes the sessions, and then the client.

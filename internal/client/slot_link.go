@@ -17,21 +17,44 @@ import (
 
 // A slotDialer opens the successive links of one client of a slot.
 type slotDialer struct {
-	client    *Client
-	hello     protocol.SlotHello
-	createdAt time.Duration // uptime
-	welcomed  bool          // one of its links has completed the handshake; guarded by client.router.mu
+	client     *Client
+	hello      protocol.SlotHello
+	createdAt  time.Duration // uptime
+	welcomed   bool          // one of its links has completed the handshake; guarded by client.router.mu
+	skipHosted atomic.Bool   // the last attempt through the hosted replica has failed, which may be unable to reach the owner
 }
 
-// SlotDialer returns a function with which a new client of a slot dials the slot's owner. Any replica can relay to the
-// owner.
-func (c *Client) SlotDialer(h protocol.SlotHello) link.Dial {
-	return (&slotDialer{client: c, hello: h, createdAt: c.Manager.Uptime()}).dial
+// SlotRoute returns the route for a new client of a slot. Any replica can relay to the owner.
+func (c *Client) SlotRoute(slot int) SlotRoute {
+	d := &slotDialer{client: c, hello: protocol.SlotHello{Slot: slot}, createdAt: c.Manager.Uptime()}
+	return SlotRoute{Dial: d.dial, open: d.open}
+}
+
+// open begins a link with a SlotOpen, or returns nil if the link needs a handshake.
+func (d *slotDialer) open(o *protocol.SlotOpen) *slotLink {
+	conn := d.client.router.chooseForOpen(d.hello.Slot)
+	if conn == nil || d.client.hostedReplica(conn.binding) != nil {
+		return nil
+	}
+	s, err := conn.Open(false /* backpressure */)
+	if err != nil {
+		return nil
+	}
+	hello := protocol.SlotHello{Slot: d.hello.Slot, Open: o}
+	if mux.SendWithin(s, hello.Frame(), protocol.OpenDelay) != nil {
+		return nil
+	}
+	// The connection closes when its binding ends.
+	return &slotLink{Stream: s, dialer: d, sharedConn: conn, clusterBinding: conn.binding, stop: func() bool { return false }}
 }
 
 // dial opens a link over the route that the router chooses, and sends the SlotHello.
 func (d *slotDialer) dial(ctx context.Context) (_ link.Stream, err error) {
 	c, hello := d.client, d.hello
+	binding := c.cluster.binding.Load()
+	if hosted := c.hostedReplica(binding); hosted != nil && !d.skipHosted.Swap(!d.skipHosted.Load()) {
+		return d.dialHosted(ctx, hosted, binding)
+	}
 	l := &slotLink{dialer: d, sharedConn: c.router.choose(d)}
 	if l.sharedConn != nil {
 		const blockWhenCongested = false // Send queues the frame instead
@@ -44,7 +67,7 @@ func (d *slotDialer) dial(ctx context.Context) (_ link.Stream, err error) {
 	}
 	l.clusterBinding = c.cluster.binding.Load()
 	hello.Cluster, hello.Secret = &l.clusterBinding.cluster, l.clusterBinding.secret
-	if err := l.Send(protocol.JSONFrame(protocol.FrameSlot, hello)); err != nil {
+	if err := l.Send(hello.Frame()); err != nil {
 		l.Stream.Close()
 		return nil, err
 	}
@@ -58,7 +81,9 @@ type slotLink struct {
 	link.Stream
 	clusterBinding *clusterBinding // the cluster binding under which the link was opened
 	stop           func() bool     // unregisters the callback that closes the link when the binding ends
-	checked        bool            // whether the first frame has been checked for the cluster's identity
+	checked        bool            // whether the first frame has been checked
+	hosted         *HostedReplica  // set if the link is one of the hosted replica's own
+	failed         atomic.Bool     // see check
 
 	dialer       *slotDialer
 	sharedConn   *muxConn     // the shared connection; nil if the link has its own
@@ -71,6 +96,21 @@ func (l *slotLink) router() *slotRouter { return &l.dialer.client.router }
 
 func (l *slotLink) slot() int { return l.dialer.hello.Slot }
 
+// check must be called for each frame received. It fails for good once the client has left the link's cluster, or the hosted
+// replica may not serve. It accepts nil, which stands for a replica's link.
+func (l *slotLink) check() error {
+	if l == nil {
+		return nil
+	}
+	if l.hosted != nil && (l.hosted.Lifetime.Err() != nil || !l.hosted.MayServe()) && !l.failed.Swap(true) {
+		l.dialer.client.Manager.Go(l.Close)
+	}
+	if l.failed.Load() {
+		return errLinkClosed
+	}
+	return l.clusterBinding.ctx.Err()
+}
+
 // Send implements link.Stream.
 func (l *slotLink) Send(frame []byte) error {
 	if l.relayed.Load() {
@@ -82,7 +122,7 @@ func (l *slotLink) Send(frame []byte) error {
 // Receive implements link.Stream. It verifies from the first frame that the replica belongs to the client's cluster.
 func (l *slotLink) Receive() ([]byte, error) {
 	frame, err := l.Stream.Receive()
-	if err = cmp.Or(err, l.clusterBinding.ctx.Err()); err != nil || l.checked {
+	if err = cmp.Or(err, l.check()); err != nil || l.checked {
 		return frame, err
 	}
 	l.checked = true
@@ -118,12 +158,17 @@ func (l *slotLink) Close() {
 	l.Stream.Close()
 }
 
+// unwrap returns the stream underlying a slotLink, or any other stream itself.
+func unwrap(stream link.Stream) link.Stream {
+	if l, ok := stream.(*slotLink); ok {
+		return l.Stream
+	}
+	return stream
+}
+
 // muxStreamOf returns the multiplexed stream underlying a link, or nil if there is none.
 func muxStreamOf(stream link.Stream) *mux.Stream {
-	if l, ok := stream.(*slotLink); ok {
-		stream = l.Stream
-	}
-	s, _ := stream.(*mux.Stream)
+	s, _ := unwrap(stream).(*mux.Stream)
 	return s
 }
 

@@ -43,8 +43,10 @@ const (
 // connection, which also serves the replicated locks, or a connection dialed for the slot links.
 type muxConn struct {
 	*mux.Conn
-	out     *outbox
-	replica uint64
+	out      *outbox
+	replica  uint64
+	revision int             // of the replica's protocol
+	binding  *clusterBinding // under which its handshake checked the cluster
 }
 
 // A slotRouter chooses the connection for each of a client's links to slots. The best route goes directly to the
@@ -76,12 +78,12 @@ type slotRoute struct {
 
 // add makes a connection available for links to slots. The caller must read from it, and close the returned muxConn
 // when it ends. The connection closes after idleTimeout without streams, or never if that is 0.
-func (sr *slotRouter) add(replica uint64, out *outbox, idleTimeout time.Duration) *muxConn {
-	c := &muxConn{replica: replica, out: out, Conn: mux.New(mux.Config{
-		Send: out.Send, Close: out.Close, IdleTimeout: idleTimeout,
+func (sr *slotRouter) add(c *muxConn, idleTimeout time.Duration) *muxConn {
+	c.Conn = mux.New(mux.Config{
+		Send: c.out.Send, Close: c.out.Close, IdleTimeout: idleTimeout,
 		Go:        func(f func()) bool { return sr.client.Manager.Go(f) },
 		MaxUnread: math.MaxInt, // the owner sends all of this client's holds in one frame, which can be of any size
-	})}
+	})
 	sr.mu.Lock()
 	defer sr.mu.Unlock()
 	sr.conns = slices.Insert(slices.DeleteFunc(sr.conns, (*muxConn).Closed), 0, c)
@@ -133,6 +135,17 @@ func (sr *slotRouter) choose(d *slotDialer) *muxConn {
 	return chosen
 }
 
+// chooseForOpen returns the connection for a SlotOpen, or nil if the best one does not take it or has failed.
+func (sr *slotRouter) chooseForOpen(slot int) *muxConn {
+	sr.mu.Lock()
+	defer sr.mu.Unlock()
+	r := &sr.routes[slot]
+	if usable := sr.usableLocked(r.owner); len(usable) > 0 && usable[0].revision >= 1 && usable[0] != r.timedOutConn {
+		return usable[0]
+	}
+	return nil
+}
+
 // mayDialLocked reports whether a link may dial a connection of its own although another is open. A link that replaces
 // one always may, since locks may depend on it. First links share a budget of one dial per election timeout: they fail
 // mostly for lack of an owner or of CPU, and thousands of dials would make that worse. The caller must hold sr.mu.
@@ -168,6 +181,20 @@ func (sr *slotRouter) recordOwners(owners []uint64) {
 	}
 }
 
+// ownersChanged is like recordOwners, but also closes the links to former owners, which may be dead. A report from a lagging
+// replica only costs a reconnect.
+func (sr *slotRouter) ownersChanged(owners []uint64) {
+	sr.mu.Lock()
+	defer sr.mu.Unlock()
+	for slot, owner := range owners[:min(len(owners), shard.Slots)] {
+		if r := &sr.routes[slot]; owner != 0 && owner != r.owner {
+			if r.owner = owner; r.link != nil {
+				sr.client.Manager.Go(r.link.Close)
+			}
+		}
+	}
+}
+
 // onWelcome records that the owner of a slot has completed the handshake on l.
 func (sr *slotRouter) onWelcome(l *slotLink, owner uint64) {
 	sr.mu.Lock()
@@ -175,6 +202,7 @@ func (sr *slotRouter) onWelcome(l *slotLink, owner uint64) {
 	r := &sr.routes[l.slot()]
 	r.owner, r.link, r.attempts, r.timedOutConn = owner, l, 0, nil
 	l.dialer.welcomed = true
+	l.dialer.skipHosted.Store(false)
 	l.relayed.Store(l.sharedConn != nil && l.sharedConn.replica != owner)
 	sr.maybeRerouteLocked(l.slot())
 }
@@ -184,6 +212,7 @@ func (sr *slotRouter) onTimeout(l *slotLink) {
 	sr.mu.Lock()
 	defer sr.mu.Unlock()
 	r := &sr.routes[l.slot()]
+	l.dialer.skipHosted.Store(l.hosted != nil)
 	if r.timedOutConn = l.sharedConn; l.relayed.Load() {
 		r.silentConn = l.sharedConn
 	}
@@ -206,7 +235,7 @@ func (sr *slotRouter) onClose(l *slotLink) {
 func (sr *slotRouter) maybeRerouteLocked(slot int) {
 	r := &sr.routes[slot]
 	l := r.link
-	if l == nil || l.rerouteTimer != nil || l.sharedConn != nil && l.sharedConn.replica == r.owner {
+	if l == nil || l.rerouteTimer != nil || l.hosted != nil || l.sharedConn != nil && l.sharedConn.replica == r.owner {
 		return
 	}
 	// A link with a connection of its own also moves to a relay, unless that one has failed to reach the owner.
@@ -291,7 +320,8 @@ func (sr *slotRouter) dial() error {
 		s.Close()
 		return err
 	}
-	conn := sr.add(confirmation.Replica, newOutbox(c.meter.Stream(s)), limits.SlotIdleElectionTimeouts*m.ElectionTimeout)
+	conn := sr.add(&muxConn{out: newOutbox(c.meter.Stream(s)), replica: confirmation.Replica, revision: confirmation.Revision, binding: binding},
+		limits.SlotIdleElectionTimeouts*m.ElectionTimeout)
 	if !m.Go(func() {
 		defer context.AfterFunc(binding.ctx, conn.Close)()
 		conn.Serve(m.Ctx, conn.out.Receive)

@@ -30,7 +30,7 @@ type slowReplicaSwitch struct {
 func (s *slowReplicaSwitch) due(now, election time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.slow.Load() || now < s.nextAttempt {
+	if now < s.nextAttempt {
 		return false
 	}
 	if s.nextAttempt == 0 || now > s.nextAttempt+maxSwitchBackoffFactor*election {
@@ -45,20 +45,24 @@ func (s *slowReplicaSwitch) due(now, election time.Duration) bool {
 // handshake.
 func (c *Client) maybeLeaveSlowReplica(stream link.Stream) bool {
 	m, s := c.Manager, &c.slowSwitch
-	if !s.due(m.Uptime(), m.ElectionTimeout) || c.router.addressCount() < 2 {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(m.Ctx, m.ElectionTimeout/4)
+	return s.slow.Load() && c.router.addressCount() >= 2 && s.due(m.Uptime(), m.ElectionTimeout) &&
+		c.switchReplica(stream, m.ElectionTimeout/4, "the replica is much slower than another: trying the next", func() bool { return true })
+}
+
+// switchReplica dials the next address, and closes the link in its favor if isNeeded still holds. It reports whether it did.
+func (c *Client) switchReplica(stream link.Stream, dialTimeout time.Duration, message string, isNeeded func() bool) bool {
+	m, s := c.Manager, &c.slowSwitch
+	ctx, cancel := context.WithTimeout(m.Ctx, dialTimeout)
 	next, err := c.cluster.dialer.Dial(ctx) // each call dials the next address
 	cancel()
 	if err != nil {
 		return false
 	}
-	if !s.next.CompareAndSwap(nil, &next) {
+	if !isNeeded() || !s.next.CompareAndSwap(nil, &next) {
 		next.Close()
 		return false
 	}
-	m.Log.Info("the replica is much slower than another: trying the next", "replica", c.linkedReplica())
+	m.Log.Info(message, "replica", c.linkedReplica())
 	stream.Close()
 	m.Sleep(m.ElectionTimeout)
 	if s.next.CompareAndSwap(&next, nil) { // unused: the link had already ended, or the client has closed
@@ -67,7 +71,7 @@ func (c *Client) maybeLeaveSlowReplica(stream link.Stream) bool {
 	return true
 }
 
-// dialNext returns the connection that maybeLeaveSlowReplica dialed in advance, or dials a new one.
+// dialNext returns the connection that switchReplica dialed in advance, or dials a new one.
 func (c *Client) dialNext(ctx context.Context) (link.Stream, error) {
 	if next := c.slowSwitch.next.Swap(nil); next != nil {
 		return *next, nil

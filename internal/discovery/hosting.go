@@ -43,7 +43,7 @@ type Replica interface {
 
 	// Serve serves a client's link until it ends.
 	Serve(ctx context.Context, caller *link.Caller, s link.Stream) error
-	// Call carries out an administrative call that was passed to Instance.Forward.
+	// Call carries out a call that an instance has forwarded.
 	Call(ctx context.Context, call json.RawMessage, out io.Writer) error
 
 	// Drain hands over the fast-tier slots and the leadership. The replica keeps voting.
@@ -62,6 +62,8 @@ type ReplicaConfig struct {
 
 	// GuardLink wraps the replica's end of a link, so that it fails while the replica may not serve.
 	GuardLink func(link.Stream) link.Stream
+	// Links ends when the replica must stop serving clients.
+	Links context.Context
 }
 
 // A hosted is the replica that an instance hosts, from its invitation until its directory is free again.
@@ -148,7 +150,7 @@ func (in *Instance) hostLocked(id uint64, useDir useFunc, configure func(*Replic
 	h := &hosted{id: id, cluster: c, retire: make(chan struct{}, 1), done: make(chan struct{}), state: replicaState{ID: id}}
 	h.ctx, h.stop = context.WithCancelCause(in.following.ctx)
 	h.links, h.stopLinks = context.WithCancel(h.ctx)
-	cfg := ReplicaConfig{Engine: in.cfg.Engine, ClaimsFrom: c.Start, GuardLink: func(s link.Stream) link.Stream { return guardedLink{s, in} }}
+	cfg := ReplicaConfig{Engine: in.cfg.Engine, ClaimsFrom: c.Start, Links: h.links, GuardLink: func(s link.Stream) link.Stream { return guardedLink{s, in} }}
 	e := &cfg.Engine
 	e.Cluster += "/" + c.ID // replicas of different foundings reject each other
 	e.ReplicaID, e.Address, e.Restore, e.RememberedIDs = id, in.address, "", members.RememberedIDs

@@ -36,30 +36,30 @@ type muxConn struct {
 // errMuxUnsupported means that the peer hung up during the handshake, as an older release does.
 var errMuxUnsupported = errors.New("quorumlock: replica does not support multiplexed connections")
 
-// get returns the connection to a replica, and dials if necessary. It replaces a connection that is closed, or that has
-// waited a quarter of an election timeout for an acknowledgment. The limit is short because a client that redials after
-// a timeout has little of its lease left. In a CPU-starved process, the limit grows by the scheduling delay of four
-// goroutine wakeups.
+// isSilent reports whether a connection has waited a quarter of an election timeout for an acknowledgment. The limit is short
+// because a client that redials after a timeout has little of its lease left.
+func (p *muxPool) isSilent(c *mux.Conn) bool {
+	return c.Closed() || c.AckWait() >= p.replica.ElectionTimeout/4+p.replica.Scheduling.Slack(4 /* wakeups */)
+}
+
+// get returns the connection to a replica. It dials if there is none, or if that is silent.
 func (p *muxPool) get(to uint64) *muxConn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	var previous *mux.Conn
 	c := p.conns[to]
-	switch {
-	case c == nil:
-	case !proc.IsClosed(c.done):
-		return c
-	case c.err != nil:
-	case !c.conn.Closed() && c.conn.AckWait() < p.replica.ElectionTimeout/4+p.replica.Scheduling.Slack(4 /* wakeups */):
-		return c
-	default:
-		c.conn.Close()
+	if c != nil {
+		if !proc.IsClosed(c.done) || c.err == nil && !p.isSilent(c.conn) {
+			return c
+		}
+		previous = c.conn
 	}
 	c = &muxConn{done: make(chan struct{})}
 	if p.conns == nil {
 		p.conns = make(map[uint64]*muxConn)
 	}
 	p.conns[to] = c
-	if !p.replica.Go(func() { p.run(c, to) }) {
+	if !p.replica.Go(func() { p.run(c, to, previous) }) {
 		c.err = p.replica.Err()
 		close(c.done)
 	}
@@ -85,9 +85,21 @@ func (p *muxPool) openStream(ctx context.Context, c *muxConn, to uint64, backpre
 }
 
 // run dials a replica, publishes the result in c, and then serves the connection until it closes.
-func (p *muxPool) run(c *muxConn, to uint64) {
+// It keeps the previous connection, which may be nil, if that has answered meanwhile. The peer was only slow then, and closing
+// it would make all its clients reconnect.
+func (p *muxPool) run(c *muxConn, to uint64, previous *mux.Conn) {
 	replica := p.replica
 	s, err := p.dial(to)
+	if previous != nil && !p.isSilent(previous) {
+		if c.conn = previous; err == nil {
+			s.Close()
+		}
+		close(c.done)
+		return
+	}
+	if previous != nil {
+		previous.Close()
+	}
 	if c.err = err; err == nil {
 		c.conn = mux.New(mux.Config{
 			Send: s.Send, Close: s.Close, Go: replica.Go, MaxUnread: math.MaxInt, IdleTimeout: limits.SlotIdleElectionTimeouts * replica.ElectionTimeout,
@@ -136,7 +148,7 @@ func (rt *ReplicaTier) acceptMux(from uint64, s raft.Stream) {
 		return
 	}
 	mux.New(mux.Config{
-		Send: s.Send, Close: s.Close, Go: rt.replica.Go, MaxStreams: math.MaxInt, MaxUnread: maxStreamUnread,
+		Send: s.Send, Close: s.Close, Go: rt.replica.Go, MaxStreams: math.MaxInt, MaxUnread: maxStreamUnread, AckDelay: rt.replica.ElectionTimeout / 50,
 		Accept: func(s *mux.Stream) {
 			if hello, err := s.Receive(); err == nil {
 				rt.acceptLink(from, hello, s)

@@ -23,6 +23,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/protocol/mux"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -54,7 +55,9 @@ type ReplicaTier struct {
 // NewReplicaTier returns the fast tier of a replica.
 func NewReplicaTier(replica *local.Replica, mon *members.Monitor) *ReplicaTier {
 	rt := &ReplicaTier{replica: replica, monitor: mon, legacyStrictLocks: legacyLocks{replica: replica}, muxPool: muxPool{replica: replica}}
-	rt.Tier = NewTier(replica.Manager, replica, rt.Dial)
+	rt.Tier = NewTier(replica.Manager, replica, func(slot int) client.SlotRoute {
+		return client.SlotRoute{Dial: rt.Dial(protocol.SlotHello{Slot: slot})}
+	})
 	rt.replicaIncarnation = func() (sessions.ID, bool) { return rt.self, rt.clientBindingEnabled.Load() }
 	return rt
 }
@@ -159,7 +162,7 @@ func (rt *ReplicaTier) dialReplica(ctx context.Context, h protocol.SlotHello, to
 	if err != nil {
 		return nil, err
 	}
-	return s, s.Send(protocol.JSONFrame(protocol.FrameSlot, h))
+	return s, mux.SendWithin(s, h.Frame(), protocol.OpenDelay)
 }
 
 // connect opens a stream to a replica for a slot. It stops waiting for an unresponsive replica as soon as another
@@ -205,6 +208,16 @@ func (rt *ReplicaTier) OwnerOf(slot int) (owner uint64) {
 		}
 	})
 	return owner
+}
+
+// OwnersChanged implements server.Slots.
+func (rt *ReplicaTier) OwnersChanged(owners []uint64) {
+	rt.likelyOwnersCache.Store(nil)
+	for slot, owner := range owners {
+		if c := rt.slotClients[slot].Load(); c != nil {
+			c.OwnerChanged(owner)
+		}
+	}
 }
 
 // candidates returns the replicas that could own a slot, most preferred first.
@@ -261,7 +274,7 @@ func (rt *ReplicaTier) Accept(from uint64, s raft.Stream) {
 
 // acceptLink serves a link to a slot that another replica has opened with the given frame.
 func (rt *ReplicaTier) acceptLink(from uint64, hello []byte, s link.Stream) {
-	if len(hello) == 0 || hello[0] != protocol.FrameSlot {
+	if !protocol.IsSlotHello(hello) {
 		return
 	}
 	if h, err := protocol.ReadSlotHello(hello); err == nil {
@@ -296,7 +309,7 @@ func (rt *ReplicaTier) serve(from uint64, h protocol.SlotHello, s link.Stream, d
 	if o, err := rt.ensureOwned(slot, (*ownedSlot).acquireVacant); err != nil {
 		ended(err)
 	} else {
-		o.server.Serve(c, s, ended)
+		o.server.Serve(c, h.Open, s, ended)
 	}
 }
 

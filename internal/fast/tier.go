@@ -11,7 +11,6 @@ import (
 	"github.com/benbjohnson/clock"
 
 	"github.com/quorumlock/quorumlock/internal/client"
-	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -35,7 +34,8 @@ type Tier struct {
 	protocol.Reader // reads the strict tier; Tier overrides the reads that may cover fast names
 
 	strictManager *session.Manager // session manager of the strict tier
-	dialer        func(protocol.SlotHello) link.Dial
+	route         func(slot int) client.SlotRoute
+	timer         *client.SlotTimer
 
 	// replicaIncarnation returns the ID of the current run of this process's replica. A slot's owner that is given this
 	// ID ends this process's sessions in the slot when that run ends. The boolean reports whether to give owners the
@@ -52,9 +52,10 @@ type Tier struct {
 	signalShutdown context.CancelFunc // cancels shutdownCtx
 }
 
-// NewTier returns a Tier without any slot clients. dialer returns the function that connects to a slot's owner.
-func NewTier(m *session.Manager, strict protocol.Reader, dialer func(protocol.SlotHello) link.Dial) *Tier {
-	t := &Tier{Reader: strict, strictManager: m, dialer: dialer, replicaIncarnation: func() (sessions.ID, bool) { return sessions.ID{}, false }}
+// NewTier returns a Tier without any slot clients. route returns the route to a slot's owner.
+func NewTier(m *session.Manager, strict protocol.Reader, route func(slot int) client.SlotRoute) *Tier {
+	t := &Tier{Reader: strict, strictManager: m, route: route, timer: client.NewSlotTimer(m.Env),
+		replicaIncarnation: func() (sessions.ID, bool) { return sessions.ID{}, false }}
 	t.shutdownCtx, t.signalShutdown = context.WithCancel(m.Ctx)
 	return t
 }
@@ -167,6 +168,16 @@ func (t *Tier) withClientRetrying(ctx context.Context, slot int, fn func(c *clie
 	}
 }
 
+// withEnrolledClient is withClientRetrying for a command that must not be in a client's first batch.
+func (t *Tier) withEnrolledClient(ctx context.Context, slot int, fn func(c *client.SlotClient) error) error {
+	return t.withClientRetrying(ctx, slot, func(c *client.SlotClient) error {
+		if err := c.Manager.AwaitID(ctx); err != nil {
+			return err
+		}
+		return fn(c)
+	})
+}
+
 // isClientClosed reports whether err may mean that a slot's client was closed. The node may still be running.
 func isClientClosed(err error) bool {
 	return err != nil && (errors.Is(err, errs.ErrClosed) || errors.Is(err, errs.ErrIdleSessionClosed))
@@ -202,31 +213,41 @@ type pendingOpen struct {
 
 // startOpen starts to open the client of a slot, or returns the attempt that is already in progress.
 func (t *Tier) startOpen(slot int) *pendingOpen {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if pending := t.pendingOpens[slot]; pending != nil {
+	pending, isNew := t.joinOpen(slot)
+	if !isNew {
 		return pending
 	}
-	pending := &pendingOpen{done: make(chan struct{})}
-	if t.slotClients[slot].Load() != nil { // another call has opened it since the caller checked
-		close(pending.done)
-		return pending
-	}
-	if t.shutdownCtx.Err() != nil { // shutting down: a new client's locks would never be released
-		return &pendingOpen{done: proc.Closed, err: errs.ErrClosed}
-	}
-	t.pendingOpens[slot] = pending
-	if !t.strictManager.Go(func() { t.openClient(slot, pending) }) {
-		pending.err = t.strictManager.Err()
-		close(pending.done)
+	m := t.strictManager
+	defer m.Goroutines.Done()
+	c := client.NewSlotClient(client.SlotConfig{Slot: slot, Parent: m, Timer: t.timer, Route: t.route(slot), Host: t.replicaIncarnation})
+	if c.Open() {
+		t.finishOpen(slot, pending, c, nil)
+	} else {
+		m.Goroutines.Go(func() { t.finishOpen(slot, pending, c, c.Connect()) })
 	}
 	return pending
 }
 
-// openClient opens the client of a slot.
-func (t *Tier) openClient(slot int, pending *pendingOpen) {
+// joinOpen returns the attempt to open the client of a slot. If that is new, the caller must carry it out, and counts as one
+// of the node's goroutines.
+func (t *Tier) joinOpen(slot int) (_ *pendingOpen, isNew bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case t.pendingOpens[slot] != nil:
+		return t.pendingOpens[slot], false
+	case t.slotClients[slot].Load() != nil: // another call has opened it since the caller checked
+		return &pendingOpen{done: proc.Closed}, false
+	case t.shutdownCtx.Err() != nil, !t.strictManager.TrackGoroutine(): // a new client's locks would never be released
+		return &pendingOpen{done: proc.Closed, err: errs.ErrClosed}, false
+	}
+	t.pendingOpens[slot] = &pendingOpen{done: make(chan struct{})}
+	return t.pendingOpens[slot], true
+}
+
+// finishOpen publishes the result of an attempt.
+func (t *Tier) finishOpen(slot int, pending *pendingOpen, c *client.SlotClient, err error) {
 	m := t.strictManager
-	c, err := client.OpenSlot(m, slot, t.dialer(protocol.SlotHello{Slot: slot}), t.replicaIncarnation)
 	if pending.err = err; err == nil {
 		t.stats.register(c, m)
 	}
@@ -293,7 +314,7 @@ func (t *Tier) AddStatus(s *locktype.Status) {
 
 // CallAdmin sends an operator's command about a fast lock to the owner of the lock's slot.
 func (t *Tier) CallAdmin(ctx context.Context, name string, c wire.Command) error {
-	return t.withClientRetrying(ctx, shard.SlotOf(name), func(sc *client.SlotClient) error { return sc.Manager.GroupOf(name).Call(ctx, name, c) })
+	return t.withEnrolledClient(ctx, shard.SlotOf(name), func(sc *client.SlotClient) error { return sc.Manager.GroupOf(name).Call(ctx, name, c) })
 }
 
 // Evict force-closes a session. c is the operator's command, which names that session. Evict sends it to each slot that
@@ -308,7 +329,7 @@ func (t *Tier) Evict(ctx context.Context, c wire.Command) error {
 		if s.Owner == 0 {
 			continue
 		}
-		if err := t.withClientRetrying(ctx, s.Slot, func(sc *client.SlotClient) error { return sc.Manager.Evict(ctx, c) }); !errors.Is(err, errs.ErrNotHeld) {
+		if err := t.withEnrolledClient(ctx, s.Slot, func(sc *client.SlotClient) error { return sc.Manager.Evict(ctx, c) }); !errors.Is(err, errs.ErrNotHeld) {
 			return err
 		}
 	}

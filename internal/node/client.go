@@ -28,7 +28,7 @@ func OpenClient(ctx context.Context, c Config, route link.Route) (*Node, error) 
 		return nil, err
 	}
 	sessionManager := cl.Manager.Manager // cl.Manager is a client-side wrapper around it
-	fastTier := fast.NewTier(sessionManager, cl, cl.SlotDialer)
+	fastTier := fast.NewTier(sessionManager, cl, cl.SlotRoute)
 	reader := fastTier // it also answers queries about strict locks, through cl
 	n := newNode(sessionManager, fastTier, reader, c.Tracer, &Client{cl, fastTier})
 	if err := cl.Start(ctx, fastTier.ExpireSessions); err != nil {

@@ -4,17 +4,20 @@ import (
 	"context"
 	"maps"
 
+	"github.com/quorumlock/quorumlock/internal/client"
 	"github.com/quorumlock/quorumlock/internal/cluster/members"
 	"github.com/quorumlock/quorumlock/internal/discovery"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
 // A hostedReplica is the replica inside an Instance. It takes no locks for the program. It implements discovery.Replica.
 type hostedReplica struct {
 	*Replica
-	node *Node
+	node  *Node
+	links context.Context // see discovery.ReplicaConfig.Links
 }
 
 // openHosted starts a replica for an instance with the configuration c.
@@ -26,7 +29,7 @@ func openHosted(c Config, cfg discovery.ReplicaConfig, open Opener) (discovery.R
 		return nil, err
 	}
 	r.Roster.RecordHistory()
-	return &hostedReplica{r, n}, nil
+	return &hostedReplica{r, n, cfg.Links}, nil
 }
 
 func (h *hostedReplica) RaftState() discovery.RaftState {
@@ -44,4 +47,14 @@ func (h *hostedReplica) Err() error                       { return h.local.Err()
 
 func (h *hostedReplica) Serve(ctx context.Context, caller *link.Caller, s link.Stream) error {
 	return h.Server.Serve(ctx, caller, s)
+}
+
+// routeThroughHosted returns the instance's replica as a route to the slots, or nil unless it serves the given cluster.
+func routeThroughHosted(d *discovery.Instance, cluster protocol.ClusterRef) *client.HostedReplica {
+	h, _ := d.Hosted().(*hostedReplica)
+	if h == nil || !h.local.Manager.IsReady() || h.Monitor.QuorumContext().Err() != nil ||
+		cluster.ID == "" || cluster.ID != protocol.FormatID(h.local.ClusterIdentity().ID) {
+		return nil
+	}
+	return &client.HostedReplica{Dial: h.fast.Dial, Lifetime: h.links, MayServe: d.MayServe}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -45,9 +46,10 @@ func OpenInstance(c Config, discover func(context.Context) ([]string, error), en
 	if err != nil {
 		return nil, err
 	}
-	cl = client.NewInstanceClient(client.Config{Process: c.Process, Quotas: c.Quotas, OnJeopardy: c.OnJeopardy}, engineCfg.Groups, d.Route())
+	cl = client.NewInstanceClient(client.Config{Process: c.Process, Quotas: c.Quotas, OnJeopardy: c.OnJeopardy}, engineCfg.Groups, d.Route(),
+		func(cluster protocol.ClusterRef) *client.HostedReplica { return routeThroughHosted(d, cluster) })
 	former = newFormerHolds(cl, forwardingOperator{d}, c.Grace)
-	fastTier := fast.NewTier(cl.Manager.Manager, cl, cl.SlotDialer)
+	fastTier := fast.NewTier(cl.Manager.Manager, cl, cl.SlotRoute)
 	in := &Instance{&Client{cl.Client, fastTier}, d, former}
 	n := newNode(cl.Manager.Manager, fastTier, staleReader{fastTier, in}, c.Tracer, in)
 	cl.Manager.Go(former.run)

@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -27,6 +28,12 @@ const (
 	FrameConfirmHello = 'y' // replica, to check that a Hello is not stale: no payload; the client echoes it before it may take over an earlier process's sessions
 	FrameMux          = 't' // client or relaying replica, as the first frame of a multiplexed connection: a SlotHello, used only to identify the client
 	FrameStreams      = 'x' // either end: records of the multiplexed streams; see package mux
+
+	// These frames are sent only to a peer of revision 1 or later.
+	FrameOpen      = 'p' // client or relaying replica, in place of FrameSlot and FrameHello: see SlotOpen
+	FrameOpened    = 'd' // owner of a slot: a SlotOpened
+	FrameOwners    = 'm' // replica, when a slot has moved: the owner of each slot, or 0, as a JSON array
+	FrameResponses = 'r' // replica or owner, in place of FrameResponse: a ResponseChunk
 )
 
 // IsStreamsFrame reports whether a frame is of type FrameStreams.
@@ -113,3 +120,12 @@ type LeaderNotice struct {
 func RenewalBatchDelay(ttl, election time.Duration) time.Duration {
 	return max(min(ttl/4-election, election*4/5), election/4)
 }
+
+// SlotRenewalDelay returns how long a replica may hold back a client's renewal for a slot, to share a frame with others.
+func SlotRenewalDelay(election time.Duration) time.Duration { return election / 10 }
+
+// renewalAckPrefix begins a slot's frame with one notice, of a renewal: the type, count, field count, group and kind.
+var renewalAckPrefix = wire.AppendNotices([]byte{FrameNotices}, []wire.Notice{{Kind: uint8(lockfsm.Renewed)}})[:5]
+
+// IsRenewalAck reports whether a frame from a slot acknowledges a renewal, and reports nothing else.
+func IsRenewalAck(frame []byte) bool { return bytes.HasPrefix(frame, renewalAckPrefix) }

@@ -11,6 +11,10 @@ import (
 
 // Some JSON keys in this file differ from their field names. The keys are the wire format, and cannot change.
 
+// Revision is the revision of this protocol. Releases that name none have revision 0. Unlike the feature level, it
+// concerns only the two ends of a link.
+const Revision = 1
+
 // HandshakeTimeout returns how long a client waits for one replica's Welcome. A handshake takes several round trips
 // between replicas, each of which may last a fifth of the election timeout.
 func HandshakeTimeout(election time.Duration) time.Duration { return 2 * max(election, time.Second) }
@@ -37,6 +41,7 @@ type Hello struct {
 	Cluster           *ClusterRef `json:"Home,omitempty"`   // cluster that the client expects; nil for any
 	MaxPreviousNumber uint64      `json:"Former,omitempty"` // highest client number that it had before it switched clusters
 
+	Revision int `json:"Revision,omitempty"`
 	// WantsDormancy asks for permission to stop renewing the lease while the client is idle. It is set only on a link
 	// to a slot.
 	WantsDormancy bool `json:"Dormancy,omitempty"`
@@ -64,6 +69,7 @@ type Welcome struct {
 	// only that long for its leases.
 	MaxTTL time.Duration `json:"MaxTTL,omitempty"`
 
+	Revision        int      `json:"Revision,omitempty"`
 	SupportsStreams bool     `json:"Streams,omitempty"`  // this connection can also carry links to slots, as multiplexed streams
 	Owners          []uint64 `json:"Owners,omitempty"`   // see SlotHelloResponse.Owners
 	DormancyAllowed bool     `json:"Dormancy,omitempty"` // set by a slot: the client does not expire while connected and idle
@@ -87,11 +93,31 @@ type SlotHello struct {
 	// A client sets these fields, unless it is of an older version.
 	Cluster *ClusterRef `json:"Home,omitempty"`   // the client's cluster
 	Secret  []byte      `json:"Secret,omitempty"` // the client's secret in that cluster
+
+	Open *SlotOpen `json:"-"` // set if no handshake follows; Cluster and Secret are then not sent
+}
+
+// Frame encodes h as the first frame of a link.
+func (h *SlotHello) Frame() []byte {
+	if h.Open != nil {
+		return openFrame(h)
+	}
+	return JSONFrame(FrameSlot, *h)
+}
+
+// IsSlotHello reports whether a frame begins a link to a slot.
+func IsSlotHello(frame []byte) bool {
+	return len(frame) > 0 && (frame[0] == FrameSlot || frame[0] == FrameOpen)
 }
 
 // ReadSlotHello decodes a SlotHello frame and validates its slot number.
 func ReadSlotHello(frame []byte) (h SlotHello, err error) {
-	if err = ReadJSON(frame, &h); err == nil && (h.Slot < 0 || h.Slot >= shard.Slots) {
+	if frame[0] == FrameOpen {
+		h, err = readOpen(frame)
+	} else {
+		err = ReadJSON(frame, &h)
+	}
+	if err == nil && (h.Slot < 0 || h.Slot >= shard.Slots) {
 		err = ErrMalformed
 	}
 	return h, err
@@ -101,8 +127,9 @@ func ReadSlotHello(frame []byte) (h SlotHello, err error) {
 type SlotHelloResponse struct {
 	ClusterRef
 	// Older versions omit these fields.
-	Replica uint64   `json:"Replica"` // the responding replica
-	Owners  []uint64 `json:"Owners"`  // current or likely next owner of each slot; only a hint
+	Replica  uint64   `json:"Replica"` // the responding replica
+	Owners   []uint64 `json:"Owners"`  // current or likely next owner of each slot; only a hint
+	Revision int      `json:"Revision,omitempty"`
 }
 
 // A ClusterRef identifies a cluster. The name alone does not distinguish it from a re-created cluster.

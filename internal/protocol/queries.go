@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/queue"
+	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // Some JSON keys and query kinds in this file are former Go names. They are the wire format, and cannot change.
@@ -24,6 +25,9 @@ const (
 	StreamBatch = 256
 	// FirstStreamBatch replaces StreamBatch for the first responses of a list.
 	FirstStreamBatch = 16
+	// MaxQueries is the number of queries with a single response that a client has in flight on one link. A server of
+	// revision 0 refuses more than MaxQueriesAtRevision0.
+	MaxQueries, MaxQueriesAtRevision0 = 256, 64
 )
 
 // A Query is a request that a client sends outside the log, usually a read. Kind determines which of the other fields
@@ -37,6 +41,20 @@ type Query struct {
 	After   string        `json:"After,omitzero"`   // last lock name already received
 	Notable bool          `json:"Notable,omitzero"` // the hint of PreferNotable
 	Service *ServiceQuery `json:"Hosted,omitempty"` // a call of the lock service, the HTTP and gRPC API for other languages
+
+	// Holder limits the response to a QueryLock to one hold. A server of revision 0 lists all holders.
+	Holder HoldRef `json:"Holder,omitzero"`
+}
+
+// A HoldRef identifies a hold by the request that acquired it.
+type HoldRef struct {
+	Session sessions.ID `json:"Session"`
+	Seq     uint64      `json:"Hold"`
+}
+
+// Holders is the response to a query with a Holder. Its encoding is a subset of a locktype.LockInfo's.
+type Holders struct {
+	Holders []HoldRef `json:"Holders"`
 }
 
 // TruncateStrings returns a copy of q with overlong strings cut to a length that yields the same response. This bounds

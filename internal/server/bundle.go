@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/benbjohnson/clock"
@@ -94,7 +95,7 @@ func (p *proposer) sendLoop() {
 func (p *proposer) nextBundle() (bundle []clientEntry) {
 	p.srv.Mu.Lock()
 	defer p.srv.Mu.Unlock()
-	remaining, bytes := p.pending[:0], 0
+	remaining, bytes, now := p.pending[:0], 0, p.srv.Uptime()
 	var skipped map[*clientConn]bool // clients with a skipped entry, which their later entries must not overtake
 	for _, queued := range p.pending {
 		switch {
@@ -103,12 +104,13 @@ func (p *proposer) nextBundle() (bundle []clientEntry) {
 			if skipped == nil {
 				skipped = make(map[*clientConn]bool)
 			}
-			skipped[queued.conn] = true
+			skipped[queued.conn], queued.conn.skippedAt = true, cmp.Or(queued.conn.skippedAt, now)
 			remaining = append(remaining, queued)
 			continue
 		default:
 			bytes += len(queued.entry)
 		}
+		queued.conn.backlogDelay, queued.conn.skippedAt = now-cmp.Or(queued.conn.skippedAt, now), 0
 		bundle = append(bundle, queued)
 	}
 	clear(p.pending[len(remaining):])

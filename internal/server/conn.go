@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"sync"
 	"time"
 
-	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
 	"github.com/quorumlock/quorumlock/internal/link"
@@ -38,15 +36,14 @@ type clientConn struct {
 	nextFrame       chan []byte // receives the frame after the hello; nil unless watchForHangUp is in progress
 	ctx             context.Context
 	cancel          context.CancelCauseFunc
-	stopWatching    []func() bool       // undo the calls of cancelWith
-	frameLimiter    *rate.Limiter       // limits the frames that are handled in a goroutine that may block; nil until the first
-	proposalSem     chan struct{}       // bounds in-flight proposals; only a main link has it
-	querySem        chan struct{}       // bounds in-flight queries
-	pendingAuthSem  chan struct{}       // bounds requests that await the authorizer
-	renewalQueuedAt time.Duration       // the uptime when a renewal was last queued; used only by the receive goroutine
-	listSem         *semaphore.Weighted // held while a list is read, which may wait for a quorum
-	replySem        *semaphore.Weighted // held while a response waits for space in the outbox; only an instance has it
-	entryReceived   proc.Broadcast      // notified of each entry that the client sends to a slot
+	stopWatching    []func() bool  // undo the calls of cancelWith
+	frameLimiter    *rate.Limiter  // limits the frames that are handled in a goroutine that may block; nil until the first
+	proposalSem     chan struct{}  // bounds in-flight proposals; only a main link has it
+	pendingAuthSem  chan struct{}  // bounds requests that await the authorizer
+	renewalQueuedAt time.Duration  // the uptime when a renewal was last queued; used only by the receive goroutine
+	reads           *readState     // nil until the first query; set by the goroutine that handles frames
+	outboxTaken     proc.Broadcast // notified when the writer empties the outbox
+	entryReceived   proc.Broadcast // notified of each entry that the client sends to a slot
 	wg              sync.WaitGroup
 	noticeBuf       []byte     // reusable encoding buffer; used only by the current writer
 	inProcess       bool       // the client runs in the server's process
@@ -60,7 +57,8 @@ type clientConn struct {
 	spareNotices     outboxItem                 // reusable buffers for notices
 	writing          bool                       // a goroutine is draining the outbox
 	outboxBytes      int                        // approximate size of outbox
-	outboxTaken      chan struct{}              // closed when the writer empties outbox; nil unless a response waits for that
+	skippedAt        time.Duration              // the uptime at which a full bundle first left its pending entry behind, or 0
+	backlogDelay     time.Duration              // how long the client's last entry waited for space in a bundle
 	snapshotSent     []bool                     // by group: the snapshot was queued, so later effects are forwarded
 	appliedBatch     []uint64                   // by group: the last batch reported to the client as applied
 	renewalProgress  []renewalProgress          // by group
@@ -125,13 +123,10 @@ func (s *Server) newClientConn(ctx context.Context, caller *link.Caller, stream 
 	cc := &clientConn{
 		srv: s, caller: caller, stream: stream, isMuxStream: multiplexed,
 		snapshotSent: make([]bool, len(s.groups)), renewalProgress: make([]renewalProgress, len(s.groups)),
-		querySem: make(chan struct{}, maxQueries), listSem: semaphore.NewWeighted(1), inProcess: caller.Replica && link.IsPipe(stream),
-		streamingQueries: make(map[uint64]*responseStream), appliedBatch: make([]uint64, len(s.groups)),
+		inProcess:    caller.Replica && link.IsPipe(stream),
+		appliedBatch: make([]uint64, len(s.groups)),
 	}
 	cc.ctx, cc.cancel = context.WithCancelCause(ctx)
-	if caller.Instance {
-		cc.listSem, cc.replySem = semaphore.NewWeighted(math.MaxInt64), semaphore.NewWeighted(1)
-	}
 	if caller.Authorize != nil {
 		cc.authorizer, cc.pendingAuthSem = link.NewGate(cc.ctx, caller), make(chan struct{}, maxPendingAuth)
 	}
@@ -170,12 +165,17 @@ func (cc *clientConn) handleFrame(frame []byte, mayBlock bool) error {
 	return fmt.Errorf("%w: unknown frame type", protocol.ErrMalformed)
 }
 
-// decodeEntry decodes a client's entry into e, and checks that the client may propose it. checkCommand rejects commands
-// that belong in another Raft group or slot.
-func (cc *clientConn) decodeEntry(g *serverGroup, entry []byte, e *wire.Entry, checkCommand func(*serverGroup, *wire.Command) error) error {
-	switch err := wire.DecodeEntry(entry, e); {
-	case err != nil:
+func decodeEntry(entry []byte, e *wire.Entry) error {
+	if err := wire.DecodeEntry(entry, e); err != nil {
 		return fmt.Errorf("%w: %w", protocol.ErrMalformed, err)
+	}
+	return nil
+}
+
+// checkEntry checks that the client may propose an entry, which is decoded in e. checkCommand rejects commands that belong
+// in another Raft group or slot.
+func (cc *clientConn) checkEntry(g *serverGroup, entry []byte, e *wire.Entry, checkCommand func(*serverGroup, *wire.Command) error) error {
+	switch {
 	case e.Replica != cc.id.Replica || e.Epoch != cc.id.Epoch:
 		return fmt.Errorf("%w: entry has the ID of another client, %d.%d", protocol.ErrMalformed, e.Replica, e.Epoch)
 	case wire.VersionOf(entry) > g.FeatureLevel(): // the feature level is the highest entry version that the group has enabled

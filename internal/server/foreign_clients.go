@@ -172,11 +172,11 @@ func (r *Replica) confirmCluster(cc *clientConn, h *protocol.SlotHello) error {
 	cluster, secret := h.Cluster, h.Secret
 	h.Cluster, h.Secret = nil, nil // the slot's owner does not need these
 	switch {
-	case cluster == nil: // an older client names no cluster
+	case cluster == nil: // an older client names none, and a SlotOpen relies on its connection
 		return nil
 	case r.isForeign(cc, cluster, secret, true /* returning */):
 		return errForeignClient
 	}
-	v := protocol.SlotHelloResponse{ClusterRef: r.clusterRef(), Replica: r.ReplicaID(), Owners: r.cfg.Slots.LikelyOwners()}
+	v := protocol.SlotHelloResponse{ClusterRef: r.clusterRef(), Replica: r.ReplicaID(), Owners: r.cfg.Slots.LikelyOwners(), Revision: protocol.Revision}
 	return cc.stream.Send(protocol.JSONFrame(protocol.FrameCluster, v))
 }

@@ -28,7 +28,7 @@ func (cc *clientConn) handshake(frame []byte) (w protocol.Welcome, err error) {
 		return w, err
 	}
 	srv := cc.srv
-	w = protocol.Welcome{Cluster: srv.Cluster, Replica: srv.ReplicaID(), Groups: len(srv.groups), ElectionTimeout: srv.ElectionTimeout}
+	w = protocol.Welcome{Cluster: srv.Cluster, Replica: srv.ReplicaID(), Groups: len(srv.groups), ElectionTimeout: srv.ElectionTimeout, Revision: protocol.Revision}
 	if cc.hello.ResumeNonce != 0 {
 		cc.watchForHangUp() // so that an abandoned attempt resumes nothing
 	}
@@ -54,6 +54,16 @@ func (cc *clientConn) handshake(frame []byte) (w protocol.Welcome, err error) {
 	return w, cc.subscribe()
 }
 
+// awaitHandshake receives the hello and handles it, within the handshake's timeout.
+func (cc *clientConn) awaitHandshake() error {
+	defer cc.limitHandshake()()
+	hello, err := cc.stream.Receive()
+	if err == nil {
+		_, err = cc.handshake(hello)
+	}
+	return err
+}
+
 // checkAdmission checks that the server has capacity for the client, that the application lets it connect, and that the
 // node is ready. capacityErr is ErrFull or nil. authorized reports whether the first two checks passed.
 func (cc *clientConn) checkAdmission(w *protocol.Welcome, capacityErr error) (authorized bool, err error) {
@@ -70,15 +80,30 @@ func (cc *clientConn) checkAdmission(w *protocol.Welcome, capacityErr error) (au
 	return true, nil
 }
 
-// subscribe replaces the client's previous connection, and sends each group's leader and client snapshot (the part of
-// the state that concerns this client).
+// subscribe replaces the client's previous connection, and sends each group's leader and client snapshot.
 func (cc *clientConn) subscribe() error {
 	srv := cc.srv
-	client := cc.id.Replica // clients and replicas share one ID space, so this is the client's number
 	srv.Mu.Lock()
+	if err := cc.registerLocked(); err != nil {
+		srv.Mu.Unlock()
+		return err
+	}
+	for _, g := range srv.groups {
+		cc.enqueueLocked(outboxItem{frame: g.statusFrameLocked()})
+	}
+	srv.Mu.Unlock()
+	for _, g := range srv.groups {
+		g.sendSnapshot(cc)
+	}
+	return nil
+}
+
+// registerLocked makes cc the client's connection, unless a newer one is.
+func (cc *clientConn) registerLocked() error {
+	srv := cc.srv
+	client := cc.id.Replica // clients and replicas share one ID space, so this is the client's number
 	if prev := srv.conns[client]; prev != nil {
 		if prev.isNewerThan(cc) {
-			srv.Mu.Unlock()
 			return errStaleConnection
 		}
 		prev.cancel(errConnReplaced)
@@ -90,13 +115,6 @@ func (cc *clientConn) subscribe() error {
 	}
 	srv.conns[client] = cc
 	cc.usage.Tenant.AddClientLocked(cc.id)
-	for _, g := range srv.groups {
-		cc.enqueueLocked(outboxItem{frame: g.statusFrameLocked()})
-	}
-	srv.Mu.Unlock()
-	for _, g := range srv.groups {
-		g.sendSnapshot(cc)
-	}
 	return nil
 }
 

@@ -11,8 +11,10 @@ const (
 	// maxFramesPerSecond limits the rate at which a client's frames are read. MaxNoopBatches limits how many
 	// consecutive command batches of a client may have no effect. A correct client stays far below both.
 	maxFramesPerSecond, MaxNoopBatches = 1 << 15, 100
-	// maxQueries limits the in-flight reads of a client, and maxResponseStreams limits its watches and lists.
-	maxQueries         = 64
+	// maxQueries limits the pending reads of a client, including those that it has abandoned. At most maxLargeQueries of
+	// them run at once, not counting those with a response of fixed size.
+	maxQueries, maxLargeQueries = 4 * protocol.MaxQueries, 64
+	// maxResponseStreams limits the watches and lists of a client.
 	maxResponseStreams = 1000
 	// maxPendingAuth limits how many requests of a client may wait for the application to authorize them.
 	maxPendingAuth = 1 << 13

@@ -43,8 +43,11 @@ func (r *Replica) handleMuxFrame(cc *clientConn, frame []byte) error {
 		if isMainLink := clientNumber != 0; isMainLink {
 			idle = 0 // no idle timeout is needed, since the link closes when the client's lease expires
 		}
+		renewalDelay := protocol.SlotRenewalDelay(r.ElectionTimeout)
 		cc.mux = muxConn{limiter: limiter, Conn: mux.New(mux.Config{
 			Send: cc.sendFrame, Close: func() { cc.cancel(mux.ErrClosed) }, Go: cc.srv.Go, MaxStreams: maxMuxStreams, MaxUnread: maxUnreadBytes, IdleTimeout: idle,
+			// An owner gets half as long to answer as a renewal may wait for others.
+			AckDelay: renewalDelay / 2, ReplyDelay: renewalDelay * 3 / 2, IsReply: protocol.IsRenewalAck,
 			LinkBusy: func() bool { return proc.IsLocked(&cc.sendMu) },
 			Accept: func(stream *mux.Stream) {
 				if limiter.WaitN(cc.ctx, streamCost) == nil {
@@ -68,7 +71,7 @@ func (r *Replica) acceptStream(carrier *clientConn, stream *mux.Stream) {
 	}
 	stopTimeout := cc.limitHandshake()
 	hello, err := stream.Receive()
-	if stopTimeout(); err == nil && (len(hello) == 0 || hello[0] != protocol.FrameSlot) {
+	if stopTimeout(); err == nil && !protocol.IsSlotHello(hello) {
 		err = fmt.Errorf("%w: the first frame is not a hello for a slot", protocol.ErrMalformed)
 	}
 	if err != nil {

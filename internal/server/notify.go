@@ -146,6 +146,9 @@ func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
 		// notices, and needs the name to count the grant toward quotas.
 		notice.Name = ""
 	}
+	if e.Kind == lockfsm.BatchApplied && (!cc.caller.Replica || cc.caller.Instance) { // a replica has no admission control
+		protocol.SetQueueingDelay(&notice, cc.backlogDelay+g.srv.Scheduling.QueueingDelay())
+	}
 	if e.Kind == lockfsm.Renewed {
 		if lease, leaseCapped := g.srv.backend.maxLease(); leaseCapped {
 			maxLeaseMillis := uint64(lease / time.Millisecond)

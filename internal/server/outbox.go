@@ -99,10 +99,7 @@ func (cc *clientConn) drainOutboxRounds(rounds int) {
 		out = cc.outbox
 		cc.outbox, cc.outboxBytes, cc.writing = cc.spareOutbox[:0], 0, len(out) > 0
 		cc.spareOutbox = nil
-		if cc.outboxTaken != nil {
-			close(cc.outboxTaken)
-			cc.outboxTaken = nil
-		}
+		cc.outboxTaken.Notify()
 		cc.srv.Mu.Unlock()
 		if len(out) == 0 {
 			return

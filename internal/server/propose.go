@@ -17,7 +17,10 @@ import (
 // it may block.
 func (r *Replica) handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayBlock bool) error {
 	var e wire.Entry
-	if err := cc.decodeEntry(g, entry, &e, checkRaftCommand); err != nil {
+	if err := decodeEntry(entry, &e); err != nil {
+		return err
+	}
+	if err := cc.checkEntry(g, entry, &e, checkRaftCommand); err != nil {
 		return err
 	}
 	const noBatch = 0 // e.Batch is a sequence number

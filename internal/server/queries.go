@@ -9,6 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/machine"
 	"github.com/quorumlock/quorumlock/locktype"
 )
@@ -19,26 +20,39 @@ const allNames = ""
 // handleQuery answers a client's query in another goroutine, so that later frames, especially lease renewals, never
 // wait for it.
 func (cc *clientConn) handleQuery(q protocol.Query) error {
-	if isStreamQuery(q) {
-		return cc.handleStreamQuery(q)
+	if cc.reads == nil {
+		cc.reads = newReadState(cc)
 	}
-	if cc.caller.Instance {
-		cc.wg.Go(func() { cc.answerInstance(q) })
+	switch {
+	case q.Kind == protocol.QueryAck && q.Number == 0 && cc.reads.flow != nil:
+		return cc.handleChunkAck()
+	case isStreamQuery(q):
+		return cc.handleStreamQuery(q)
+	case !cc.reads.pending.TryAcquire(1):
+		cc.reply(protocol.Response{Number: q.Number, ServerFailed: true})
 		return nil
 	}
-	select {
-	case cc.querySem <- struct{}{}:
-		cc.wg.Go(func() {
-			defer func() { <-cc.querySem }()
-			ctx, cancel := cc.withQueryTimeout()
-			defer cancel()
-			cc.reply(cc.runQuery(ctx, q))
-		})
-	default:
-		// Too many queries are in flight. The client may try another replica.
-		cc.reply(protocol.Response{Number: q.Number, ServerFailed: true})
-	}
+	cc.wg.Go(func() {
+		defer cc.reads.pending.Release(1)
+		if !cc.answer(q) {
+			cc.reply(protocol.Response{Number: q.Number, ServerFailed: true}) // the client asks again if it still waits
+		}
+	})
 	return nil
+}
+
+// answer runs a query that has a single response, and reports whether it has queued that in time.
+func (cc *clientConn) answer(q protocol.Query) bool {
+	ctx, cancel := cc.withQueryTimeout()
+	defer cancel()
+	if hasFixedSize := q.Kind == protocol.QueryQuorum || q.Kind == protocol.QueryLock && q.Holder.Seq != 0; !hasFixedSize {
+		if cc.reads.large.Acquire(ctx, 1) != nil {
+			return false
+		}
+		defer cc.reads.large.Release(1)
+	}
+	resp := cc.runQuery(ctx, q)
+	return cc.sendResponse(ctx, protocol.SingleResponses, func() protocol.Response { return resp })
 }
 
 // isStreamQuery reports whether q starts, acknowledges or cancels a response stream.
@@ -56,6 +70,7 @@ func (cc *clientConn) withQueryTimeout() (context.Context, context.CancelFunc) {
 	return cc.srv.Clock.WithTimeout(cc.ctx, 4*cc.srv.ElectionTimeout)
 }
 
+// reply sends a response without a body, which needs no flow control.
 func (cc *clientConn) reply(resp protocol.Response) {
 	cc.enqueueFrame(protocol.JSONFrame(protocol.FrameResponse, resp))
 }
@@ -130,6 +145,9 @@ func (cc *clientConn) read(ctx context.Context, q protocol.Query) (any, error) {
 	srv := cc.srv
 	switch q.Kind {
 	case protocol.QueryLock:
+		if q.Holder.Seq != 0 {
+			return srv.describeHold(ctx, q.Name, q.Holder)
+		}
 		return srv.reader.Describe(ctx, q.Name)
 	case protocol.QuerySessions:
 		return srv.reader.Sessions(ctx)
@@ -143,6 +161,15 @@ func (cc *clientConn) read(ctx context.Context, q protocol.Query) (any, error) {
 		}
 	}
 	return srv.backend.handleBackendQuery(ctx, cc, q)
+}
+
+// describeHold returns the response to a QueryLock for one hold.
+func (s *Server) describeHold(ctx context.Context, name string, hold protocol.HoldRef) (found protocol.Holders, err error) {
+	held, err := s.local.Holds(ctx, session.RequestRef{Session: hold.Session, Name: name, Seq: hold.Seq})
+	if held {
+		found.Holders = []protocol.HoldRef{hold}
+	}
+	return found, err
 }
 
 // handleStreamQuery starts, cancels or acknowledges a response stream. It ignores a cancellation or acknowledgment for
@@ -168,6 +195,9 @@ func (cc *clientConn) handleStreamQuery(q protocol.Query) error {
 			rs.window <- struct{}{}
 		}
 		rs.ctx, rs.cancel = context.WithCancel(cc.ctx)
+		if cc.streamingQueries == nil {
+			cc.streamingQueries = make(map[uint64]*responseStream)
+		}
 		cc.streamingQueries[q.Number] = rs
 		cc.wg.Go(rs.run)
 	case protocol.QueryCancel:
@@ -221,16 +251,11 @@ func (rs *responseStream) send(v any) (ok bool) {
 	case <-rs.ctx.Done():
 		return false
 	}
-	reply := func() {
+	rs.conn.sendResponse(rs.ctx, protocol.StreamedResponses, func() protocol.Response {
 		body, err := json.Marshal(v)
 		ok = err == nil
-		rs.conn.reply(protocol.Response{Number: rs.query.Number, ServerFailed: !ok, Body: body})
-	}
-	if rs.conn.caller.Instance {
-		rs.conn.withOutboxSpace(rs.ctx, reply)
-	} else {
-		reply()
-	}
+		return protocol.Response{Number: rs.query.Number, ServerFailed: !ok, Body: body}
+	})
 	return ok
 }
 
@@ -240,13 +265,13 @@ func (rs *responseStream) streamLocks() {
 	// that a list that the client does not consume blocks no other list.
 	held := false
 	acquire := func() bool {
-		held = rs.conn.listSem.Acquire(rs.ctx, 1) == nil
+		held = rs.conn.reads.lists.Acquire(rs.ctx, 1) == nil
 		return held
 	}
 	release := func() {
 		if held {
 			held = false
-			rs.conn.listSem.Release(1)
+			rs.conn.reads.lists.Release(1)
 		}
 	}
 	sendWithoutSem := func(locks []locktype.LockInfo) bool {

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/server/tenant"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
@@ -26,7 +28,8 @@ type Replica struct {
 	// Mu, from the embedded Server, guards the fields below.
 	numSlotLinks int                       // the number of links (connections) to slots that pass through this replica
 	locations    map[uint64]clientLocation // where each client is connected, by client number
-	history      clientHistory             // recognizes clients after the state machine has removed them
+	owners       ownerAnnouncer
+	history      clientHistory // recognizes clients after the state machine has removed them
 }
 
 // A ReplicaConfig holds what a Replica needs from the rest of the node.
@@ -52,6 +55,8 @@ type Slots interface {
 	// LikelyOwners returns a recent list of each slot's owner, or of the replica that would be asked to own the slot.
 	// The caller must not modify the list.
 	LikelyOwners() []uint64
+	// OwnersChanged is called when a slot has moved, with the owner of each slot or 0.
+	OwnersChanged(owners []uint64)
 }
 
 // NewReplica returns the server of a replica, and subscribes it to changes of the state machines in ls.
@@ -165,7 +170,16 @@ func (r *Replica) EffectApplied(group int, e *lockfsm.Effect) {
 	if group == 0 { // the first group knows all clients
 		r.updateLocationsLocked(e)
 	}
+	if e.Kind == lockfsm.Granted && strings.HasPrefix(e.Name, shard.OwnershipLockPrefix) {
+		r.scheduleAnnouncementLocked()
+	}
 	r.Server.EffectApplied(group, e)
+}
+
+// StateReplaced implements local.Observer. The snapshot may hide that a slot has moved.
+func (r *Replica) StateReplaced(group int) {
+	r.scheduleAnnouncementLocked()
+	r.Server.StateReplaced(group)
 }
 
 // checkQuorum returns an error that names the unreachable replicas if this replica knows that it has no quorum. The

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -28,6 +29,8 @@ type relay struct {
 	client              sessions.ID   // the client's ID in the slot; known only with quotas
 	snapshotCounted     chan struct{} // with quotas, closed once the client's usage in the slot has been counted
 
+	usedOutbox bool // a frame from the owner may still be in the outbox of conn; used only by fromOwner
+
 	mu          sync.Mutex               // serializes the blocking sends to owner, and guards authorizing
 	authorizing map[uint64]*pendingQuery // the queries that await Authorize, by number
 }
@@ -49,7 +52,11 @@ func startRelay(cc *clientConn, dial link.Dial, ended func(error)) {
 	}
 	context.AfterFunc(cc.ctx, owner.Close)
 	cc.wg.Add(1) // until fromOwner.Ended
-	go mux.Consume(owner, fromOwner{r})
+	if _, multiplexed := owner.(*mux.Stream); multiplexed {
+		mux.Consume(owner, fromOwner{r})
+	} else {
+		go mux.Consume(owner, fromOwner{r})
+	}
 	mux.Consume(cc.stream, fromClient{r})
 }
 
@@ -59,7 +66,19 @@ type fromClient struct{ *relay }
 // TryHandle passes an entry on. Other frames must pass the rate limit in Handle.
 func (r fromClient) TryHandle(frame []byte) bool {
 	owner, multiplexed := r.owner.(*mux.Stream)
-	return multiplexed && !r.filtered && len(frame) >= 2 && frame[0] == protocol.FrameEntry && owner.TrySend(frame)
+	if !multiplexed || len(frame) < 2 || frame[0] != protocol.FrameEntry {
+		return false
+	}
+	if client, ok := r.conn.stream.(*mux.Stream); ok && client.Deferrable() && (!r.filtered || isRenewal(frame[2:])) {
+		return owner.TrySendWithin(frame, protocol.SlotRenewalDelay(r.conn.srv.ElectionTimeout))
+	}
+	return !r.filtered && owner.TrySend(frame)
+}
+
+// isRenewal reports whether an entry has no batch, and so nothing to filter.
+func isRenewal(entry []byte) bool {
+	var e wire.Entry
+	return wire.DecodeEntry(entry, &e) == nil && e.Batch == 0 && len(e.Commands) == 0
 }
 
 func (r fromClient) Handle(frame []byte) (err error) {
@@ -153,12 +172,35 @@ func (r fromClient) Ended(err error) { r.ended(err) }
 // fromOwner is the mux.Consumer of a relay's frames from the slot's owner.
 type fromOwner struct{ *relay }
 
-// TryHandle queues a frame for the client, unless a quota needs it to be decoded, which may take long.
+// TryHandle passes a frame on, unless a quota needs it to be decoded, which may take long.
 func (r fromOwner) TryHandle(frame []byte) bool {
-	if !r.hasQuotas {
-		r.conn.enqueueFrame(bytes.Clone(frame))
+	if r.hasQuotas && !protocol.IsRenewalAck(frame) {
+		return false
 	}
-	return !r.hasQuotas
+	r.forward(frame)
+	return true
+}
+
+// minRelayDelay is the queueing delay below which a relay saves the work of reporting it.
+const minRelayDelay = time.Millisecond
+
+// forward sends a frame to the client without blocking.
+func (r fromOwner) forward(frame []byte) {
+	cc := r.conn
+	if !protocol.IsRenewalAck(frame) { // which must not keep an idle relay measuring
+		if delay := cc.srv.Scheduling.QueueingDelay(); delay >= minRelayDelay {
+			frame = protocol.AddQueueingDelay(frame, delay)
+		}
+	}
+	if r.usedOutbox {
+		cc.srv.Mu.Lock()
+		r.usedOutbox = cc.writing || cc.ctx.Err() != nil // a canceled outbox drops frames, and none may follow those
+		cc.srv.Mu.Unlock()
+	}
+	if client, multiplexed := cc.stream.(*mux.Stream); !multiplexed || r.usedOutbox || !client.TrySend(frame) {
+		r.usedOutbox = true
+		cc.enqueueFrame(bytes.Clone(frame))
+	}
 }
 
 func (r fromOwner) Handle(frame []byte) error {
@@ -166,11 +208,11 @@ func (r fromOwner) Handle(frame []byte) error {
 		if err := r.conn.trackSlotUsage(&r.client, frame); err != nil {
 			return err
 		}
-		if frame[0] == protocol.FrameSnapshot && !proc.IsClosed(r.snapshotCounted) {
+		if (frame[0] == protocol.FrameSnapshot || frame[0] == protocol.FrameOpened) && !proc.IsClosed(r.snapshotCounted) {
 			close(r.snapshotCounted)
 		}
 	}
-	r.conn.enqueueFrame(frame)
+	r.forward(frame)
 	return nil
 }
 
@@ -186,8 +228,8 @@ func (cc *clientConn) filterFrame(frame []byte) ([]byte, error) {
 		return nil, protocol.ErrMalformed
 	case frame[0] == protocol.FrameEntry && cc.filtersRequests():
 		var e wire.Entry
-		if err := wire.DecodeEntry(frame[2:], &e); err != nil {
-			return nil, fmt.Errorf("%w: %w", protocol.ErrMalformed, err)
+		if err := decodeEntry(frame[2:], &e); err != nil {
+			return nil, err
 		}
 		// A slot has a single group, whose number is slotGroup. filterEntry takes a Raft group but reads only the
 		// group's number, so pass this replica's Raft group with that number as a stand-in.
@@ -212,6 +254,10 @@ func (cc *clientConn) trackSlotUsage(client *sessions.ID, frame []byte) error {
 		var w protocol.Welcome
 		err := protocol.ReadJSON(frame, &w)
 		*client = w.Client
+		return err
+	case protocol.FrameOpened:
+		opened, err := protocol.ReadSlotOpened(frame)
+		*client = opened.Client
 		return err
 	case protocol.FrameSnapshot:
 		state, err := lockfsm.RestoreClientSnapshot(bytes.NewReader(frame[2:]), wire.Version)

@@ -17,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // slotGroup is the index of a slot's only group (a log and its state machine).
@@ -52,21 +53,21 @@ func NewSlot(ls *local.State, tenants *tenant.Registry, cfg SlotConfig) *Slot {
 	return sl
 }
 
-// Serve serves a client until its link (connection) or the slot is closed, and then passes the reason to done. It returns
-// earlier only if the link is multiplexed.
-func (sl *Slot) Serve(caller *link.Caller, stream link.Stream, done func(error)) {
+// Serve serves a client until its link or the slot is closed, and then passes the reason to done. It returns earlier only
+// if the link is multiplexed. If open is nil, the link begins with a handshake.
+func (sl *Slot) Serve(caller *link.Caller, open *protocol.SlotOpen, stream link.Stream, done func(error)) {
 	cc, err := sl.accept(context.Background(), caller, stream)
 	if err != nil {
 		done(err)
 		return
 	}
-	stopTimeout := cc.limitHandshake()
-	hello, err := cc.stream.Receive()
-	if err == nil {
-		_, err = cc.handshake(hello)
+	if open != nil {
+		err = sl.open(cc, open)
+	} else {
+		err = cc.awaitHandshake()
 	}
 	client := slotConsumer{cc, done}
-	if stopTimeout(); err != nil {
+	if err != nil {
 		client.Ended(err)
 		return
 	}
@@ -119,17 +120,10 @@ func (cc *clientConn) mayHandleInline(kind byte) bool {
 }
 
 // handleEntry validates the entry, applies it to the slot, and sends the client notices of the results.
-func (sl *Slot) handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayBlock bool) error {
+func (sl *Slot) handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayBlock bool) (err error) {
 	if !cc.caller.Replica { // a replica is trusted
-		var e wire.Entry
-		if err := cc.decodeEntry(g, entry, &e, sl.checkCommand); err != nil {
+		if entry, err = sl.checkEntry(cc, g, entry); err != nil {
 			return err
-		}
-		if err := cc.checkLimits(g, &e); err != nil {
-			return err
-		}
-		if cc.tenantLimitErr != nil {
-			entry = cc.filterEntry(g, entry, &e) // removes the lock requests, and rejects them with that error
 		}
 	}
 	return cc.applyAndNotify(func() error {
@@ -140,6 +134,28 @@ func (sl *Slot) handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayBlo
 	})
 }
 
+// checkEntry returns the entry to apply for one that a client has sent.
+func (sl *Slot) checkEntry(cc *clientConn, g *serverGroup, entry []byte) ([]byte, error) {
+	var e wire.Entry
+	if err := decodeEntry(entry, &e); err != nil {
+		return nil, err
+	}
+	if (sessions.ID{Replica: e.Replica, Epoch: e.Epoch}) == protocol.ProvisionalID {
+		e.Replica, e.Epoch = cc.id.Replica, cc.id.Epoch
+		entry = wire.AppendEntryWithMinVersion(wire.VersionOf(entry), nil, &e)
+	}
+	if err := cc.checkEntry(g, entry, &e, sl.checkCommand); err != nil {
+		return nil, err
+	}
+	if err := cc.checkLimits(g, &e); err != nil {
+		return nil, err
+	}
+	if cc.tenantLimitErr != nil {
+		entry = cc.filterEntry(g, entry, &e) // removes the lock requests, and rejects them with that error
+	}
+	return entry, nil
+}
+
 // An inProcessClient is the connection of a client that runs in the owner's process. Its entries need no encoding.
 type inProcessClient struct {
 	server *Slot
@@ -147,13 +163,18 @@ type inProcessClient struct {
 }
 
 // SubmitEntry implements protocol.InProcessServer. It applies a decoded entry and sends the resulting notices.
-func (c inProcessClient) SubmitEntry(group int, e wire.Entry) {
+func (c inProcessClient) SubmitEntry(group int, e wire.Entry) bool {
 	sl, cc := c.server, c.conn
-	if err := cc.applyAndNotify(func() error {
-		return sl.cfg.Log.Apply(cc.ctx, func(index uint64) { sl.groups[group].Machine.ApplyDecoded(index, &e) })
-	}); err != nil {
+	err := cc.applyAndNotify(func() error {
+		return sl.cfg.Log.TryApply(func(index uint64) { sl.groups[group].Machine.ApplyDecoded(index, &e) })
+	})
+	if err == memlog.ErrWouldBlock {
+		return false
+	}
+	if err != nil {
 		cc.cancel(err)
 	}
+	return true
 }
 
 // maxInlineDrainRounds is how many times applyAndNotify empties the outbox itself. The limit keeps a steady flow of notices

@@ -10,7 +10,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/session/admission"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -73,6 +75,15 @@ func (e *notAdmittedError) Error() string {
 }
 
 func (e *notAdmittedError) Unwrap() error { return e.cause }
+
+// observeBatch reports a batch to admission control, given the notice that it was applied. All groups share one lane.
+func (m *Manager) observeBatch(b *batch, notice *wire.Notice) {
+	if m.observeLatency != nil {
+		s := admission.Sample{RTT: m.Uptime() - b.createdAt}
+		s.Queueing, s.Reported = protocol.QueueingDelay(notice)
+		m.observeLatency(m.admissionLane, s)
+	}
+}
 
 // SetPath tells admission control which replica serves this manager's new link, and which relays it, if any.
 func (m *Manager) SetPath(relay, server uint64) {

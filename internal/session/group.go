@@ -83,7 +83,9 @@ func (g *Group) IsReady() bool { return proc.IsClosed(g.ready) }
 
 // Boot proposes the entry that registers this incarnation, until it is applied or the node closes.
 func (g *Group) Boot(commands []wire.Command) {
-	_ = g.proposeUntilApplied(g.registered, g.manager.sending.nonBatchBackoff, func() []byte { return g.manager.encode(wire.Entry{Commands: commands}) })
+	_ = g.proposeUntilApplied(g.registered, g.manager.sending.nonBatchBackoff, func(attempt context.Context) {
+		g.manager.backend.Propose(attempt, g.Index, g.manager.encode(wire.Entry{Commands: commands}))
+	})
 }
 
 // BootWithTokenFloor is like Boot, but also raises the fencing token counter to floor before the group becomes ready.

@@ -17,9 +17,6 @@ type leasePolicy interface {
 	// renewalTTLLocked returns the TTL that sets the renewal interval, given the shortest TTL of this process's
 	// sessions in a Raft group.
 	renewalTTLLocked(shortest time.Duration) time.Duration
-	// pauseRenewalsLocked reports whether renewLoop should exit. The policy must then restart it when it is needed.
-	pauseRenewalsLocked() bool
-
 	// prepareBatchLocked is called before each attempt to send a batch of commands. It returns the sequence number of
 	// the renewal to send with the batch, or 0 for none, and the wall clock in Unix milliseconds.
 	prepareBatchLocked(g *Group, b *batch) (renewal uint64, at int64)
@@ -47,7 +44,6 @@ type ttlLease struct{}
 
 func (ttlLease) leaseLengthLocked(ttl time.Duration) time.Duration     { return sessions.Trust(ttl) }
 func (ttlLease) renewalTTLLocked(shortest time.Duration) time.Duration { return shortest }
-func (ttlLease) pauseRenewalsLocked() bool                             { return false }
 func (ttlLease) onSnapshotLocked(g *Group, renewal uint64)             { g.renewals.ack(renewal) }
 func (ttlLease) beforeSessionOpenLocked(*Group)                        {}
 func (ttlLease) onGrantLocked(*Session)                                {}

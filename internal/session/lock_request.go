@@ -94,7 +94,14 @@ func (lr *lockRequest) state() requestState {
 	return requestGranted
 }
 
-func (lr *lockRequest) setState(s requestState) { lr.rawState.Store(uint32(s)) }
+func (lr *lockRequest) setState(s requestState) {
+	switch was := requestState(lr.rawState.Swap(uint32(s))); {
+	case s == requestQueued && was != s:
+		lr.session.manager.numQueued++
+	case was == requestQueued && was != s:
+		lr.session.manager.numQueued--
+	}
+}
 
 // awaitingResult reports whether the request was sent and its caller is still waiting.
 func (lr *lockRequest) awaitingResult() bool {

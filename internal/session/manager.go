@@ -54,6 +54,7 @@ type Manager struct {
 	rejectNewSessions           bool          // shutdown has started, so new sessions are rejected
 	maxTTL                      time.Duration // see LimitTTL
 	defaultOpening              *pendingOpen  // set while the default session is being opened
+	numQueued                   int           // number of lock requests in requestQueued
 	idleSenders                 int           // number of sender goroutines that wait for work
 	sessions                    map[uint64]*Session
 	lastSession, lastRequestSeq uint64                                              // last sequence numbers assigned to a session and to a lock request
@@ -80,9 +81,9 @@ type roleConfig struct {
 	leasePolicy leasePolicy
 	sending     sendConfig
 
-	admissionGate  *admission.Gate                       // admission control for the whole node
-	admissionLane  int                                   // this manager's lane (queue) in the gate
-	observeLatency func(lane int, latency time.Duration) // receives the latency of each batch; may be nil
+	admissionGate  *admission.Gate                    // admission control for the whole node
+	admissionLane  int                                // this manager's lane (queue) in the gate
+	observeLatency func(lane int, s admission.Sample) // receives the latency of each batch; may be nil
 
 	processTTL  time.Duration // the cluster forgets the process if it is not renewed for so long; 0 for never
 	maxSessions int           // 0 for any number

@@ -14,8 +14,8 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
-// resendSoonLocked schedules a retransmission after a batch has arrived out of order. It waits a little, since the
-// missing earlier batch may still be in flight. The caller must hold Manager.Mu.
+// resendSoonLocked schedules a retransmission after a batch has arrived out of order. The missing batch is usually
+// still in flight, and batchAckedLocked then retransmits sooner. The caller must hold Manager.Mu.
 func (g *remoteGroup) resendSoonLocked() {
 	if g.resending {
 		return
@@ -25,7 +25,9 @@ func (g *remoteGroup) resendSoonLocked() {
 		g.manager.Mu.Lock()
 		defer g.manager.Mu.Unlock()
 		g.resending = false
-		g.resendLocked()
+		if last := g.proposer.inFlight[g.proposer.lastBatch]; last != nil && last.skipped {
+			g.resendLocked()
+		}
 	})
 }
 
@@ -53,6 +55,7 @@ func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
 			// In a BatchApplied effect, N is the batch number. A Cause other than lockfsm.NoCause means that the batch was skipped.
 			if b := g.proposer.inFlight[e.N]; b != nil && e.Kind == lockfsm.BatchApplied && e.Cause == lockfsm.NoCause {
 				applied = append(applied, b)
+				m.observeBatch(b, &notices[i])
 			}
 			g.applyNoticeLocked(&e, (*noticeDetails)(&notices[i]))
 		}
@@ -69,7 +72,10 @@ func (g *remoteGroup) applyNoticeLocked(e *lockfsm.Effect, n *noticeDetails) {
 	switch {
 	case e.Kind == lockfsm.BatchApplied && e.Cause == lockfsm.CauseUnknownProcess: // the client registers anew on its next connection
 	case e.Kind == lockfsm.BatchApplied && e.Cause == lockfsm.CauseGap:
-		g.resendSoonLocked()
+		if b := g.proposer.inFlight[e.N]; b != nil {
+			b.skipped = true
+			g.resendSoonLocked()
+		}
 	default:
 		g.handleOwnEffectLocked(e, n)
 	}

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
@@ -56,7 +57,7 @@ func NewRemote(e *proc.Env, cfg Config, processTTL time.Duration, resumable bool
 	return newRemote(e, cfg, l, roleConfig{
 		leasePolicy: ttlLease{},
 		sending: sendConfig{
-			maxInFlight: limits.MaxInflightBatches, senderPoolSize: limits.MaxInflightBatches,
+			maxInFlight: limits.MaxInflightBatches, senderPoolSize: limits.MaxInflightBatches, keepOrder: true,
 			maxInlineCommands: maxInlineCommands, push: l.Push, batchBackoff: linkBackoff(e), nonBatchBackoff: linkBackoff(e),
 		},
 		admissionGate: gate, admissionLane: StrictLane, observeLatency: gate.Observe,
@@ -78,4 +79,11 @@ func newRemote(e *proc.Env, cfg Config, l Link, role roleConfig) *RemoteManager 
 		m.remoteGroups = append(m.remoteGroups, rg)
 	}
 	return m
+}
+
+// AwaitsServer reports whether a caller waits for the result of a batch, or in a lock's queue.
+func (m *RemoteManager) AwaitsServer() bool {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	return m.numQueued > 0 || slices.ContainsFunc(m.groups, func(g *Group) bool { return len(g.proposer.inFlight) > 0 })
 }

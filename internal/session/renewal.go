@@ -1,6 +1,7 @@
 package session
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -59,10 +60,7 @@ func (t *renewalTracker) ack(number uint64) bool {
 // batches, so a backlog does not delay them.
 func (m *Manager) renewLoop() {
 	for {
-		wait, due, exitLoop := m.nextRenewals()
-		if exitLoop {
-			return
-		}
+		wait, due := m.nextRenewals()
 		if len(due) == 1 && len(m.groups) == 1 { // renew inline: no other group can become due, and a new goroutine may wait for a CPU
 			due[0].renew()
 			due = nil
@@ -83,14 +81,10 @@ func (m *Manager) renewLoop() {
 }
 
 // nextRenewals returns the groups in which a renewal is due, and the time until the next one, which is negative if
-// there is none. exitLoop reports that no renewals are needed for now: renewLoop must exit. That happens in an idle
-// client, whose m.leasePolicy restarts the loop when it is needed.
-func (m *Manager) nextRenewals() (wait time.Duration, due []*Group, exitLoop bool) {
+// there is none.
+func (m *Manager) nextRenewals() (wait time.Duration, due []*Group) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	if m.leasePolicy.pauseRenewalsLocked() {
-		return 0, nil, true
-	}
 	wait = -1
 	for _, g := range m.groups {
 		if g.pendingRenewal != nil {
@@ -113,7 +107,7 @@ func (m *Manager) nextRenewals() (wait time.Duration, due []*Group, exitLoop boo
 			wait = left
 		}
 	}
-	return wait, due, false
+	return wait, due
 }
 
 // shortestTTLLocked returns the shortest TTL among this process's open sessions in the group, or 0. In a client (a
@@ -137,9 +131,9 @@ func (g *Group) RenewEarly() {
 
 // renew proposes renewals until one is acknowledged.
 func (g *Group) renew() {
-	_ = g.proposeUntilApplied(g.pendingRenewal, g.manager.sending.nonBatchBackoff, func() []byte {
+	_ = g.proposeUntilApplied(g.pendingRenewal, g.manager.sending.nonBatchBackoff, func(attempt context.Context) {
 		incarnation, k := g.nextRenewal()
-		return g.manager.encode(wire.Entry{Replica: incarnation.Replica, Epoch: incarnation.Epoch, Renewal: k})
+		g.manager.backend.Propose(attempt, g.Index, g.manager.encode(wire.Entry{Replica: incarnation.Replica, Epoch: incarnation.Epoch, Renewal: k}))
 	})
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()

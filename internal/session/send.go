@@ -24,6 +24,7 @@ import (
 type sendConfig struct {
 	maxInFlight    int  // how many batches of one group may be in flight; see windowOpenLocked for more
 	mayBundle      bool // the backend takes several batches as one proposal
+	keepOrder      bool // a batch is created only once its predecessor was passed to the backend, which keeps their order
 	senderPoolSize int  // how many sender goroutines may wait for work instead of exiting
 
 	maxInlineCommands int                           // the most commands in an inline batch; 0 disables the shortcut
@@ -90,6 +91,19 @@ func (g *Group) prepareSendLocked() (e wire.Entry) {
 func (g *Group) sendInline(e *wire.Entry) {
 	if e.Batch != 0 { // batch numbers start at 1
 		g.manager.sending.push(g.Index, *e)
+		g.markSent(e.Batch)
+	}
+}
+
+// markSent records that a batch was passed to the backend, so that the next one cannot overtake it.
+func (g *Group) markSent(number uint64) {
+	if m := g.manager; m.sending.keepOrder {
+		m.Mu.Lock()
+		defer m.Mu.Unlock()
+		if b := g.proposer.inFlight[number]; b != nil {
+			b.sent, b.skipped = true, false
+			g.maybeStartSenderLocked()
+		}
 	}
 }
 
@@ -131,18 +145,16 @@ func (g *Group) resendLocked() {
 	g.retransmitInlineLocked()
 }
 
-// batchAckedLocked is called when a batch is known to be applied. It reports the batch's latency to admission control,
-// which holds acquires back in lanes (queues) during an overload. All groups of a manager share one lane.
-//
-// batchAckedLocked also clears g.inline if that is the batch. If startup was waiting for the batch, the group may now
+// batchAckedLocked is called when a batch is known to be applied.
+// It clears g.inline if that is the batch. If startup was waiting for the batch, the group may now
 // accept requests. An inline batch has no sender that would go on to the next one, so the code that applied it must
 // call maybeStartSenderLocked or prepareSendLocked afterwards.
 func (g *Group) batchAckedLocked(b *batch) {
-	if m := g.manager; m.observeLatency != nil {
-		m.observeLatency(m.admissionLane, m.Uptime()-b.createdAt)
-	}
 	if g.inline.batch == b {
 		g.inline.clear()
+	}
+	if next := g.proposer.inFlight[b.number+1]; next != nil && next.skipped {
+		g.resendLocked()
 	}
 	g.maybeMarkReadyLocked()
 }
@@ -243,17 +255,20 @@ func (g *Group) isAbandonedLocked(c *wire.Command) bool {
 
 // proposeBatchUntilApplied proposes a batch until it is applied.
 func (g *Group) proposeBatchUntilApplied(b *batch) error {
-	return g.proposeUntilApplied(b.applied, g.manager.sending.batchBackoff, func() []byte { return g.encodeAttempt(b) })
+	return g.proposeUntilApplied(b.applied, g.manager.sending.batchBackoff, func(attempt context.Context) {
+		if entry := g.encodeAttempt(b); entry != nil {
+			g.manager.backend.Propose(attempt, g.Index, entry)
+			g.markSent(b.number)
+		}
+	})
 }
 
-// proposeUntilApplied proposes the entry that build returns until applied is closed, which happens when this process
-// sees the entry's results. build may return nil to skip an attempt. It returns an error only when the node closes.
-func (g *Group) proposeUntilApplied(applied <-chan struct{}, retry backoff.Exponential, build func() []byte) error {
+// proposeUntilApplied calls propose until applied is closed, which happens when this process sees the entry's results. It
+// returns an error only when the node closes.
+func (g *Group) proposeUntilApplied(applied <-chan struct{}, retry backoff.Exponential, propose func(attempt context.Context)) error {
 	for !proc.IsClosed(applied) {
 		attempt, sent := g.attemptContext(), g.manager.Uptime()
-		if entry := build(); entry != nil {
-			g.manager.backend.Propose(attempt, g.Index, entry)
-		}
+		propose(attempt)
 		if proc.IsClosed(applied) {
 			break
 		}

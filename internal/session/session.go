@@ -153,9 +153,14 @@ func (m *Manager) abandonSession(s *Session) bool {
 func (m *Manager) startSession(o SessionOptions) (*Session, error) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	return m.startSessionLocked(o)
+	s, err := m.startSessionLocked(o)
+	if err == nil {
+		s.forEachGroupLocked(func(gs *groupSession) { gs.group.maybeStartSenderLocked() })
+	}
+	return s, err
 }
 
+// startSessionLocked queues the commands that open a session. The caller must see that they are sent.
 func (m *Manager) startSessionLocked(o SessionOptions) (*Session, error) {
 	// Each attempt checks the limit, since the client may have switched to another cluster since the last one.
 	switch ttlErr := check.RemoteTTL(o.TTL, m.maxTTL); {
@@ -219,7 +224,7 @@ func (s *Session) ensureGroupSessionLocked(g *Group) *groupSession {
 		return gs
 	}
 	s.manager.leasePolicy.beforeSessionOpenLocked(g)
-	g.proposer.enqueueCall(wire.Command{Op: wire.Open, Session: s.id.Seq, TTL: uint64(s.ttl / time.Millisecond), Owner: s.owner})
+	g.proposer.calls = append(g.proposer.calls, wire.Command{Op: wire.Open, Session: s.id.Seq, TTL: uint64(s.ttl / time.Millisecond), Owner: s.owner})
 	return s.addGroupSessionLocked(g)
 }
 

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
@@ -40,7 +41,7 @@ func (m *SlotManager) renewalTTLLocked(shortestTTL time.Duration) time.Duration 
 	if m.lease.slotLeaseLeft > 0 {
 		return min(shortestTTL, m.lease.slotLeaseLeft*5/4)
 	}
-	return shortestTTL
+	return min(shortestTTL, limits.MinTTLElectionTimeouts*m.ElectionTimeout) // the owner's
 }
 
 // prepareBatchLocked returns the number of the renewal that a batch carries, or 0, and the wall clock in Unix
@@ -67,9 +68,14 @@ func (m *SlotManager) onRenewalLocked(g *Group, slotLeaseLeft time.Duration) {
 	m.lease.slotLeaseLeft = DiscountDrift(slotLeaseLeft)
 	g.extendLeasesLocked()
 	m.resumeSessionExpiryLocked()
-	// A late acknowledgment may leave too little of the lease to wait for the restart timer.
-	if d := &m.dormancy; d.renewLoopStopped && !d.dormant && g.renewals.lastAckedSendTime+m.lease.slotLeaseLeft-m.LeaseClock() < m.ElectionTimeout {
-		m.startLoopsLocked()
+	now := m.LeaseClock()
+	m.renewal.roundTrip = now - g.renewals.lastAckedSendTime
+	left, interval := m.untilRenewalLocked(now)
+	m.pollAfterLocked(min(left, interval))
+	for _, s := range g.sessions { // each timer would otherwise fire once per renewal
+		if s.state == sessionOpen && !s.dormant {
+			s.timer.Reset(max(m.nextLeaseCheck(s.Session), time.Millisecond))
+		}
 	}
 }
 

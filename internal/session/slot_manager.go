@@ -9,6 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -29,6 +30,7 @@ type SlotManager struct {
 	// Manager.Mu guards these.
 	lease    chainedLease // what is known of the owner's lease on the slot, which caps the sessions' leases
 	dormancy dormancy
+	renewal  slotRenewal
 }
 
 // A SlotLink is the Backend of a SlotManager: its link (connection) to the slot's owner.
@@ -37,6 +39,10 @@ type SlotLink interface {
 	// AllowsDormancy reports whether the link is up and idle, and the slot's owner tolerates a pause in renewals. The
 	// caller holds Manager.Mu.
 	AllowsDormancy() bool
+	// SchedulePoll sets the time of the next call of SlotManager.Poll, and CancelPoll cancels it. The caller holds
+	// Manager.Mu.
+	SchedulePoll(delay time.Duration)
+	CancelPoll()
 }
 
 // A SlotConfig has the parameters of a SlotManager.
@@ -57,9 +63,8 @@ func NewSlot(e *proc.Env, parent *Manager, cfg SlotConfig, l SlotLink) *SlotMana
 		// A process may have thousands of these managers, so none keeps an idle sender goroutine. One batch is in
 		// flight at a time, and it is sent on the caller's goroutine (inline), whatever its size. There is no
 		// batchBackoff, so a batch is never retransmitted on a timer: a link loses nothing until it breaks, and
-		// retransmissions would only add to an overload. Entries outside of batches, such as renewals, are still
-		// retried on a timer.
-		sending: sendConfig{maxInFlight: 1, maxInlineCommands: math.MaxInt, push: l.Push, nonBatchBackoff: linkBackoff(e)},
+		// retransmissions would only add to an overload.
+		sending: sendConfig{maxInFlight: 1, maxInlineCommands: math.MaxInt, push: l.Push},
 		// All managers of a node share its admission control, with one lane (queue) for each slot.
 		admissionGate: parent.admissionGate, admissionLane: cfg.Slot, observeLatency: parent.observeLatency,
 		processTTL: cfg.ProcessTTL, maxSessions: limits.MaxClientSessions, pipelineDefaultOpen: true,
@@ -75,8 +80,42 @@ func (m *SlotManager) Start() {
 	close(m.started)
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	m.dormancy.dormant, m.dormancy.renewLoopStopped = true, true
+	m.dormancy.dormant = true
 	m.wakeLocked()
+}
+
+// UseProvisionalID lets the manager send its first batch before the owner has enrolled it. It must be called before Start.
+func (m *SlotManager) UseProvisionalID() {
+	m.group.Machine.SetClientLevel(m.parent.groups[0].FeatureLevel())
+	m.self = protocol.ProvisionalID
+	close(m.group.ready)
+}
+
+// AssignID replaces the provisional ID. No session is open yet, so no caller has seen that.
+func (m *SlotManager) AssignID(id sessions.ID, owner uint64) {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	m.self, m.group.leader, m.group.term = id, owner, 1
+	for _, s := range m.sessions {
+		s.id.Replica, s.id.Epoch = id.Replica, id.Epoch
+	}
+	for _, b := range m.group.proposer.inFlight {
+		b.incarnation = id
+	}
+	m.group.markRegisteredLocked()
+}
+
+// AwaitID waits until the owner has enrolled the client. Only acquires may be sent earlier: the client could not tell
+// whether an earlier table has applied its first batch, and other commands must not be repeated.
+func (m *SlotManager) AwaitID(ctx context.Context) error {
+	select {
+	case <-m.group.registered:
+		return nil
+	case <-m.Ctx.Done():
+		return m.Err()
+	case <-ctx.Done():
+		return m.NoResponseError(ctx.Err())
+	}
 }
 
 // Route implements Router. The application can get a child session from Hold.Session and acquire any name with it, so
@@ -101,7 +140,9 @@ func (m *SlotManager) ApplyNotices(group int, notices []wire.Notice) {
 // another owner.
 func (m *SlotManager) ApplySnapshot(group int, snapshot []byte) error {
 	m.Mu.Lock()
-	m.dormancy.needsRenewal = true
+	if m.dormancy.needsRenewal, m.renewal.number = true, 0; m.group.renewals.last > 0 {
+		m.pollAfterLocked(0)
+	}
 	m.Mu.Unlock()
 	return m.RemoteManager.ApplySnapshot(group, snapshot)
 }

@@ -15,7 +15,7 @@ func TestCountingTakesNoMemory(t *testing.T) {
 	m := newTestManager(clock.New())
 	m.enableStatsLocked()
 	h := new(lockRequest)
-	h.setState(requestQueued)
+	h.rawState.Store(uint32(requestQueued))
 	names := make([]string, 1000)
 	for i := range names {
 		names[i] = fmt.Sprint("name ", i)

@@ -59,6 +59,9 @@ func (g *Group) samplePath(now time.Duration) {
 // few enough in bytes and commands to be retransmitted as one bundle.
 func (g *Group) windowOpenLocked(inFlight int) bool {
 	m := g.manager
+	if last := g.proposer.inFlight[g.proposer.lastBatch]; m.sending.keepOrder && last != nil && (!last.sent || last.skipped) {
+		return false
+	}
 	if inFlight < m.sending.maxInFlight {
 		return true
 	}

@@ -82,7 +82,9 @@ func LogChanges(e *proc.Env, source Source) {
 
 // LogChangesAndSampleDelay is like LogChanges, but also measures the process's CPU scheduling delay at each poll. A
 // client (a node without a replica) uses it, so that it needs no separate timer for that measurement.
-func LogChangesAndSampleDelay(e *proc.Env, source Source) { logLoop(e, source, e.SleepAndSample) }
+func LogChangesAndSampleDelay(e *proc.Env, source Source) {
+	logLoop(e, source, e.SleepAndSampleSparsely)
+}
 
 // logLoop implements LogChanges. sleep waits between polls, and returns false once the node has stopped.
 func logLoop(e *proc.Env, source Source, sleep func(time.Duration) bool) {

@@ -62,19 +62,19 @@ func (l *Log) Propose(ctx context.Context, entry []byte) error {
 
 // TryPropose is like Propose, but returns ErrWouldBlock instead of waiting.
 func (l *Log) TryPropose(entry []byte) error {
-	retry, err := l.tryRun(func() { l.applyLocked(entry) })
+	return l.TryApply(func(index uint64) { l.machine.Apply([]raft.Entry{{Index: index, Cmd: entry}}) })
+}
+
+// TryApply is like TryPropose, for a caller that updates the state machine itself. apply receives the index of the entry.
+func (l *Log) TryApply(apply func(index uint64)) error {
+	retry, err := l.tryRun(func() {
+		l.index++
+		apply(l.index)
+	})
 	if retry != nil {
 		return ErrWouldBlock
 	}
 	return err
-}
-
-// Apply is like Propose, for a caller that updates the state machine itself. apply receives the index of the entry.
-func (l *Log) Apply(ctx context.Context, apply func(index uint64)) error {
-	return l.run(ctx, func() {
-		l.index++
-		apply(l.index)
-	})
 }
 
 // Barrier implements raft.Log. Every entry is already applied, so the barrier only waits to be admitted.

@@ -20,15 +20,19 @@ const (
 )
 
 // timerLateness sleeps for about d and returns the mean lateness of its timers. ok is false if the node has stopped.
-func (e *Env) timerLateness(d time.Duration) (mean time.Duration, ok bool) {
+func (e *Env) timerLateness(d time.Duration, maxTimers int) (mean time.Duration, ok bool) {
 	meter, start := e.Scheduling, e.Uptime()
 	if meter.fakeDelay != nil { // a test supplies the delay, so measure nothing
 		return 0, e.Sleep(d)
 	}
 	interval, timers := meter.planSample(d)
+	step := denseStep
+	if timers > maxTimers {
+		timers, step = maxTimers, min(quotaPeriod, interval)/time.Duration(maxTimers)
+	}
 	var sum, peak time.Duration
 	for left := timers - 1; left >= 0; left-- {
-		due := start + interval - time.Duration(left)*denseStep
+		due := start + interval - time.Duration(left)*step
 		// Publish the due time, so that SchedulingMeter.MaxDelay can tell how overdue the timer is before it fires.
 		// Several Envs share the meter, and due is an uptime of this one.
 		meter.mu.Lock()

@@ -1,6 +1,7 @@
 package proc
 
 import (
+	"math"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -22,6 +23,7 @@ const maxSlack = 2 * time.Second
 type SchedulingMeter struct {
 	fakeDelay func() time.Duration // replaces each measurement in tests
 	slack     atomic.Int64         // nanoseconds added to a timeout per scheduling wait; 0 below StarvationThreshold
+	queueing  queueingProbe
 
 	mu          sync.Mutex    // guards the fields below; no other lock is acquired under it
 	filter      DelayFilter   // the last three scheduling delays
@@ -46,9 +48,15 @@ func (m *SchedulingMeter) Fresh() *SchedulingMeter { return NewSchedulingMeter(m
 // A sample is the timer lateness, which reveals a throttled or suspended process, plus the duration of a yield. Timer
 // lateness alone is not enough: a goroutine woken by a timer runs next, whereas a goroutine woken by the network or a
 // system call waits in the global run queue.
-func (e *Env) SleepAndSample(d time.Duration) bool {
+func (e *Env) SleepAndSample(d time.Duration) bool { return e.sleepAndSample(d, math.MaxInt) }
+
+// SleepAndSampleSparsely is SleepAndSample with at most three timers. It is for clients, which have no duties to hand over,
+// and whose timers would add to an overload.
+func (e *Env) SleepAndSampleSparsely(d time.Duration) bool { return e.sleepAndSample(d, 3) }
+
+func (e *Env) sleepAndSample(d time.Duration, maxTimers int) bool {
 	m := e.Scheduling
-	late, ok := e.timerLateness(d)
+	late, ok := e.timerLateness(d, maxTimers)
 	if !ok {
 		return false
 	}

@@ -37,6 +37,12 @@ type Config struct {
 	GoschedIsCheap func() bool
 	// IdleTimeout closes a link that has had no streams for this long. Zero disables the timeout.
 	IdleTimeout time.Duration
+	// AckDelay is how long the acknowledgment of an open may wait to share a write with the stream's first reply.
+	AckDelay time.Duration
+	// ReplyDelay is how long the reply to a deferrable message waits for the replies to the others. IsReply recognizes
+	// such a reply. If it is nil, no message waits.
+	ReplyDelay time.Duration
+	IsReply    func(msg []byte) bool
 }
 
 // A Conn is one end of a multiplexed connection. The goroutine that reads the link must pass its frames to Deliver, and
@@ -52,6 +58,7 @@ type Conn struct {
 	idleTimer    *time.Timer // runs while there is no stream
 	closed       bool
 	outbox
+	deferral
 }
 
 // New returns a Conn for one end of a link.
@@ -96,6 +103,14 @@ func (c *Conn) enqueueControlLocked(r record) {
 	}
 }
 
+// Ping asks the accepting end for an acknowledgment. See AckWait.
+func (c *Conn) Ping() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.enqueueControlLocked(ping)
+	c.flushLocked()
+}
+
 // AckWait returns how long this end has waited for an acknowledgment without receiving any frame, or 0 if it is not
 // waiting.
 func (c *Conn) AckWait() time.Duration {
@@ -132,7 +147,6 @@ func (c *Conn) Deliver(frame []byte) (records int, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.ackWaitStart, c.sentSinceRecv, c.corked = time.Time{}, 0, true
-	prevLastID := c.lastID
 	for rest := frame[1:]; len(rest) > 0 && err == nil && !c.closed; records++ {
 		var r record
 		if r, rest, err = cutRecord(rest); err == nil {
@@ -140,9 +154,7 @@ func (c *Conn) Deliver(frame []byte) (records int, err error) {
 		}
 	}
 	c.corked = false
-	// Flush in the background at the dialing end, which must not block. Do the same if this frame opened a stream, so
-	// that the stream's first replies may share a write with the acknowledgment.
-	if openedStream := c.lastID != prevLastID; c.isDialer() || openedStream {
+	if c.isDialer() { // which must not block
 		c.flushAsyncLocked()
 	} else {
 		c.flushLocked()
@@ -161,10 +173,11 @@ func (c *Conn) deliverLocked(r record) error {
 			return errBadRecord
 		}
 		c.lastID = r.id
-		c.enqueueLocked(record{kind: recordAck})
+		c.enqueueWithinLocked(record{kind: recordAck}, c.cfg.AckDelay)
 		c.acceptLocked(c.addLocked(r.id, true /* backpressure */))
-	case recordFragment, recordFinalFragment:
+	case recordFragment, recordFinalFragment, recordDeferrable:
 		if s != nil {
+			s.setOwesReplyLocked(r.kind == recordDeferrable && c.cfg.IsReply != nil)
 			s.deliverLocked(r)
 		}
 	case recordClose:
@@ -228,6 +241,7 @@ func (c *Conn) closeIf(cond func() bool) {
 		return
 	}
 	c.closed, c.frames = true, nil
+	c.resetDeferralLocked()
 	c.writable.Broadcast()
 	for _, s := range c.streams {
 		s.markClosedLocked()

@@ -2,6 +2,7 @@ package mux
 
 import (
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -122,16 +123,31 @@ func TestConsumeReadsALinkThatIsNotMultiplexed(t *testing.T) {
 }
 
 func TestTrySendNeverWaits(t *testing.T) {
-	withRig(t, nil, func(t *testing.T, r *rig) {
-		relayed, theirs := r.open(t, true)
-		require.False(t, theirs.TrySend(nil), "the accepting end may block in a write")
-		r.frozen <- struct{}{}
-		sent := 0
-		for relayed.TrySend(make([]byte, maxFragmentSize)) {
-			sent += maxFragmentSize
-			synctest.Wait()
+	var stalled atomic.Bool
+	var resume chan struct{}
+	withRig(t, func(_, acceptor *Config) {
+		send := acceptor.Send
+		resume, acceptor.Send = make(chan struct{}), func(frame []byte) error {
+			if stalled.Load() {
+				<-resume
+			}
+			return send(frame)
 		}
-		require.Positive(t, sent)
-		require.Less(t, sent, 4*maxFrameSize)
+	}, func(t *testing.T, r *rig) {
+		defer close(resume)
+		relayed, theirs := r.open(t, true)
+		Consume(theirs, testConsumer{ended: make(chan error, 1)})
+		r.frozen <- struct{}{}
+		stalled.Store(true)
+		require.True(t, theirs.TrySend([]byte("short")))
+		for _, s := range []*Stream{relayed, theirs} {
+			sent := 0
+			for s.TrySend(make([]byte, maxFragmentSize)) {
+				sent += maxFragmentSize
+				synctest.Wait()
+			}
+			require.Positive(t, sent)
+			require.Less(t, sent, 4*maxFrameSize)
+		}
 	})
 }

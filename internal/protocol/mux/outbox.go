@@ -23,14 +23,20 @@ type outbox struct {
 	spare         []byte    // buffer to reuse for the next frame
 	sentSinceRecv int       // bytes queued since the last frame from the peer
 	coalesceLeft  int       // sends left until coalescing stops
-	writing       bool      // a writer is active, and continues until frames is empty
+	writing       bool      // a writer is active, and continues while frames are due
 	sentBytes     window    // tells whether a write might block on unacknowledged bytes; used only at the dialing end
 	corked        bool      // writes are held back until Conn.Deliver has handled a received frame
 	writable      sync.Cond // signaled when a frame leaves the queue or a stream closes
 }
 
-// enqueueLocked appends r to the last queued frame, or to a new frame if the last one is full.
+// enqueueLocked queues r for the next flush.
 func (c *Conn) enqueueLocked(r record) {
+	c.appendLocked(r)
+	c.due = true
+}
+
+// appendLocked appends r to the last queued frame, or to a new frame if the last one is full.
+func (c *Conn) appendLocked(r record) {
 	if c.closed {
 		return
 	}
@@ -42,7 +48,7 @@ func (c *Conn) enqueueLocked(r record) {
 	c.frames[last] = appendRecord(c.frames[last], r)
 	c.sentSinceRecv += r.approxSize()
 	if c.isDialer() && c.sentBytes.add(r) { // enough bytes have been queued to ask for an acknowledgment
-		c.enqueueLocked(ping)
+		c.appendLocked(ping)
 	}
 }
 
@@ -63,7 +69,7 @@ func (c *Conn) shouldCoalesceLocked() bool {
 // saves a context switch.
 func (c *Conn) flushLocked() {
 	switch {
-	case c.writing || len(c.frames) == 0:
+	case c.writing || !c.hasDueLocked():
 		return
 	case c.sentSinceRecv > maxInlineWriteBytes, c.isDialer() && c.sentBytes.unacked() > maxInlineWriteBytes:
 		// The socket buffer may be full, so leave the write to a goroutine.
@@ -81,7 +87,7 @@ func (c *Conn) flushLocked() {
 
 // flushAsyncLocked starts a goroutine that writes the queued frames, unless a writer is already active.
 func (c *Conn) flushAsyncLocked() {
-	if c.writing || len(c.frames) == 0 {
+	if c.writing || !c.hasDueLocked() {
 		return
 	}
 	c.writing = true
@@ -96,7 +102,7 @@ func (c *Conn) drain() {
 		runtime.Gosched()
 		c.mu.Lock()
 	}
-	for len(c.frames) > 0 {
+	for c.hasDueLocked() {
 		c.writeLocked()
 	}
 	c.writing = false
@@ -107,6 +113,9 @@ func (c *Conn) writeLocked() {
 	frame := c.frames[0]
 	rest := copy(c.frames, c.frames[1:])
 	c.frames[rest], c.frames = nil, c.frames[:rest]
+	if rest == 0 {
+		c.resetDeferralLocked()
+	}
 	c.writable.Broadcast()
 	c.mu.Unlock()
 	if c.cfg.Send(frame) != nil {

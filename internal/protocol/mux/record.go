@@ -16,6 +16,7 @@ const (
 	recordFinalFragment            // a whole message, or its last fragment
 	recordClose                    // the sender has closed the stream
 	recordAck                      // sent by the accepting end for each open and close, to show that the link works
+	recordDeferrable               // a whole message that may be held back, as may its reply; only to an accepting end of protocol revision 1
 )
 
 const (

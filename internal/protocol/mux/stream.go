@@ -23,26 +23,35 @@ type Stream struct {
 	consumer  Consumer  // nil while messages are read with Receive
 	parked    bool      // the consumer is idle, so all earlier messages have been handled
 	inHandler bool      // the consumer's TryHandle is running
+	owesReply bool      // the last message received was deferrable, and nothing was sent since
 }
 
 // Send implements link.Stream.
 func (s *Stream) Send(msg []byte) error {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
-	return s.sendLocked(msg)
+	return s.sendLocked(msg, true /* mayWrite */)
 }
 
-// TrySend is like Send, but reports false instead of blocking or failing. At the accepting end, whose writes may block,
-// it always reports false.
+// TrySend is like Send, but reports false instead of blocking or failing.
 func (s *Stream) TrySend(msg []byte) bool {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.isDialer() && len(msg) <= maxFragmentSize && !c.congestedLocked() && s.sendLocked(msg) == nil
+	mayWrite := c.isDialer() // the accepting end's writes may block
+	return s.hasRoomLocked(msg) && s.sendLocked(msg, mayWrite) == nil
 }
 
-func (s *Stream) sendLocked(msg []byte) error {
+// hasRoomLocked reports whether msg can be queued at once, as one record.
+func (s *Stream) hasRoomLocked(msg []byte) bool {
+	return !s.closed && len(msg) <= maxFragmentSize && !s.conn.congestedLocked()
+}
+
+func (s *Stream) sendLocked(msg []byte, mayWrite bool) error {
 	c := s.conn
+	if s.deferReplyLocked(msg) {
+		return nil
+	}
 	for kind := byte(recordFragment); kind == recordFragment; {
 		for s.backpressure && c.congestedLocked() && !s.closed {
 			c.writable.Wait()
@@ -60,7 +69,7 @@ func (s *Stream) sendLocked(msg []byte) error {
 		case !s.backpressure && kind == recordFragment:
 			// Without backpressure, Send may be called concurrently, so do not flush before the last fragment. A flush
 			// releases the mutex, and another Send could then interleave its data with the fragments.
-		case s.consumer == nil, coalesce:
+		case s.consumer == nil, coalesce, !mayWrite:
 			// More data is likely to follow, so let it share the write. coalesce indicates concurrent senders. The lack
 			// of a consumer marks a stream that is still being set up.
 			c.flushAsyncLocked()
@@ -105,7 +114,7 @@ func (s *Stream) wakeLocked() {
 // The caller must hold conn.mu, which is released while the consumer runs.
 func (s *Stream) deliverLocked(r record) {
 	c := s.conn
-	if r.kind == recordFinalFragment && s.partial == nil && s.parked {
+	if r.kind != recordFragment && s.partial == nil && s.parked {
 		s.inHandler = true
 		c.mu.Unlock()
 		handled := s.consumer.TryHandle(r.payload)
@@ -122,7 +131,7 @@ func (s *Stream) deliverLocked(r record) {
 		return
 	}
 	s.partial = append(s.partial, r.payload...)
-	if r.kind == recordFinalFragment {
+	if r.kind != recordFragment {
 		s.messages, s.partial, s.unread = append(s.messages, slices.Clip(s.partial)), nil, s.unread+messageOverhead
 		s.wakeLocked()
 	}
@@ -158,6 +167,7 @@ func (s *Stream) closeLocked() {
 func (s *Stream) markClosedLocked() {
 	c := s.conn
 	s.closed = true
+	s.setOwesReplyLocked(false)
 	s.wakeLocked()
 	c.writable.Broadcast()
 	if delete(c.streams, s.id); len(c.streams) == 0 && c.idleTimer != nil && !c.closed {

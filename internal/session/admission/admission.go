@@ -33,6 +33,7 @@ type Gate struct {
 	lastTurnStart time.Duration // when the active or the last turn began, by env.Uptime
 	cautiousUntil time.Duration // deadlineMargin applies until this uptime
 	current       *turn         // the active turn, or nil
+	unanswered    *lane         // the lane of the last turn until a batch of it is applied, even if its calls have given up
 	waiting       []*turn       // FIFO queue, with at most one turn per lane
 	ticketQueues  ticketQueues  // the tickets of the calls that have not passed the gate yet
 }
@@ -67,13 +68,33 @@ func (g *Gate) SetPath(lane int, p Path) {
 	}
 }
 
-// Observe records the round-trip time of a batch that was just applied. If the batch was sent during the lane's current
-// turn, that turn ends.
-func (g *Gate) Observe(lane int, rtt time.Duration) {
+// A Sample describes a batch that was just applied.
+type Sample struct {
+	RTT      time.Duration
+	Queueing time.Duration // the servers' queueing delay, if Reported
+	Reported bool          // false for a server of an earlier release
+}
+
+// waitsPerBatch bounds how much of a round trip a queueing delay explains: a batch waits for a processor several times, also
+// at replicas that report nothing to this client.
+const waitsPerBatch = 32
+
+// Observe records a sample. If its batch was sent during the lane's current turn, that turn ends.
+func (g *Gate) Observe(lane int, s Sample) {
+	// A failover, a stall or a longer path delays a batch too, but leaves no queue.
+	rtt, maxExcess := s.RTT, s.RTT
+	if s.Reported {
+		if maxExcess = waitsPerBatch * s.Queueing; maxExcess < rtt && rtt >= g.env.ElectionTimeout/congestionThresholdDivisor {
+			maxExcess += waitsPerBatch * g.env.Scheduling.QueueingDelay()
+		}
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	l, now := &g.lanes[lane], g.env.Uptime()
-	l.observe(now, rtt, g.env.ElectionTimeout)
+	l.observe(now, rtt, maxExcess, g.env.ElectionTimeout)
+	if g.unanswered == l {
+		g.unanswered = nil
+	}
 	if !l.congested() {
 		g.unblockUncongestedLocked()
 	} else if t := g.current; t != nil && t.lane == l && now-rtt >= g.lastTurnStart {
@@ -89,7 +110,7 @@ func (g *Gate) IsOpen(lane int) bool {
 	return !g.lanes[lane].congested() && g.ticketQueues.length.Load() == 0
 }
 
-// RoundTrip returns the longest average round-trip time of any congested lane, or 0 if no lane is congested.
+// RoundTrip returns the longest average round-trip time of any slow lane, or 0 if no lane is slow.
 func (g *Gate) RoundTrip() (longest time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -144,15 +165,14 @@ func (g *Gate) queueIndexLocked(l *lane) int {
 	return len(g.waiting)
 }
 
-// checkDeadlineLocked returns ErrBusy if the turns ahead of l and its own would take too long for the deadline. Once per
-// round trip, a call that finds no turn active passes regardless, and so measures whether the overload has ended. The
-// caller must hold g.mu.
+// checkDeadlineLocked returns ErrBusy if the turns ahead of l and its own would take too long for the deadline. A call that
+// finds nothing in flight passes regardless, and so measures whether the overload has ended. The caller must hold g.mu.
 func (g *Gate) checkDeadlineLocked(l *lane, deadline time.Time) error {
 	electionTimeout, sinceTurn := g.env.ElectionTimeout, g.env.Uptime()-g.lastTurnStart
 	var turnAge, need time.Duration
 	if g.current != nil { // predictedRTT is averageRTT, or less if the congestion of that lane is easing
 		turnAge, need = sinceTurn, max(g.turnOverhead+g.current.lane.predictedRTT(electionTimeout)-sinceTurn, 0)
-	} else if sinceTurn >= l.averageRTT() {
+	} else if g.unanswered == nil || sinceTurn >= l.averageRTT() {
 		return nil
 	}
 	if deadline.IsZero() || !l.congestion.persists(turnAge, electionTimeout) {
@@ -244,7 +264,7 @@ func (g *Gate) advanceLocked() {
 	g.current = nil
 	for g.current == nil && len(g.waiting) > 0 {
 		if t := g.waiting[0]; t.tickets > 0 {
-			g.current, g.lastTurnStart = t, g.env.Uptime()
+			g.current, g.unanswered, g.lastTurnStart = t, t.lane, g.env.Uptime()
 			t.timeout = g.env.Clock.AfterFunc(min(3*t.lane.averageRTT(), 2*g.env.ElectionTimeout), func() { g.expireTurn(t) })
 			close(t.ready)
 		}

@@ -23,7 +23,7 @@ func withGate(t *testing.T, trips []time.Duration, test func(t *testing.T, g *Ga
 		g := New(proc.New(proc.Config{Clock: clock.New(), ElectionTimeout: time.Second}), slots)
 		for _, took := range trips {
 			for lane := range slots - 1 {
-				g.Observe(lane, took)
+				g.Observe(lane, Sample{RTT: took})
 			}
 		}
 		test(t, g)
@@ -62,7 +62,7 @@ func TestWhatCountsAsCongestion(t *testing.T) {
 	} {
 		withGate(t, nil, func(t *testing.T, g *Gate) {
 			for _, took := range c.trips {
-				g.Observe(0, took)
+				g.Observe(0, Sample{RTT: took})
 			}
 			require.Equal(t, c.want, !g.IsOpen(0), name)
 			require.Equal(t, c.want, !g.IsOpen(1), "the slots share their congestion: %s", name)
@@ -107,11 +107,11 @@ func TestTurnEndsWithItsBatch(t *testing.T) {
 		<-enter(t.Context(), g, 0)
 		next := enter(t.Context(), g, 1)
 		<-time.After(trip)
-		g.Observe(0, 2*trip)
-		g.Observe(2, trip)
+		g.Observe(0, Sample{RTT: 2*trip})
+		g.Observe(2, Sample{RTT: trip})
 		synctest.Wait()
 		require.Empty(t, next, "one batch is older than the turn, and the other is of another lane")
-		g.Observe(0, trip)
+		g.Observe(0, Sample{RTT: trip})
 		synctest.Wait()
 		require.Len(t, next, 1)
 	})
@@ -121,7 +121,7 @@ func TestEachLaneHasItsOwnBaseline(t *testing.T) {
 	withGate(t, []time.Duration{time.Millisecond}, func(t *testing.T, g *Gate) {
 		const distant = slots - 1
 		for range 3 {
-			g.Observe(distant, trip)
+			g.Observe(distant, Sample{RTT: trip})
 		}
 		require.True(t, g.IsOpen(distant))
 	})
@@ -130,13 +130,13 @@ func TestEachLaneHasItsOwnBaseline(t *testing.T) {
 func TestTierOpensWhenItsCongestionEnds(t *testing.T) {
 	withGate(t, congested, func(t *testing.T, g *Gate) {
 		for _, took := range congested {
-			g.Observe(strict, took)
+			g.Observe(strict, Sample{RTT: took})
 		}
 		<-enter(t.Context(), g, 0)
 		second, third := enter(t.Context(), g, 1), enter(t.Context(), g, strict)
 		relieve := func(lane int) {
 			for !g.IsOpen(lane) {
-				g.Observe(lane, time.Millisecond)
+				g.Observe(lane, Sample{RTT: time.Millisecond})
 			}
 			synctest.Wait()
 		}
@@ -168,7 +168,7 @@ func TestOnlyLastingCongestionRefuses(t *testing.T) {
 		require.ErrorIs(t, try(4*trip), errs.ErrBusy, "a call has missed its deadline, and this one would need over a third of its time")
 		require.NoError(t, try(6*trip))
 
-		g.Observe(1, time.Millisecond)
+		g.Observe(1, Sample{RTT: time.Millisecond})
 		require.False(t, g.IsOpen(1))
 		ticket = <-enter(t.Context(), g, 0)
 		<-time.After(trip / 2)
@@ -184,7 +184,7 @@ func TestOnlyLastingCongestionRefuses(t *testing.T) {
 // confirm has a batch that was sent amid the congestion come back slow.
 func confirm(g *Gate) {
 	<-time.After(trip + time.Millisecond)
-	g.Observe(0, trip)
+	g.Observe(0, Sample{RTT: trip})
 }
 
 func TestOnlyOneProbePassesPerRoundTrip(t *testing.T) {
@@ -212,7 +212,7 @@ func TestLateTurnIsRefused(t *testing.T) {
 		require.NoError(t, err, "the congestion is not confirmed yet")
 		defer ticket.Release()
 		<-time.After(trip + time.Millisecond)
-		g.Observe(2, trip)
+		g.Observe(2, Sample{RTT: trip})
 		require.ErrorIs(t, ticket.AwaitTurn(t.Context()), errs.ErrBusy)
 	})
 }
@@ -254,11 +254,11 @@ func TestOnlyAnotherPathStartsANewBaseline(t *testing.T) {
 	for path, wantOpen := range map[Path]bool{{1, 2}: false, {1, 3}: true, {3, 2}: true} {
 		withGate(t, nil, func(t *testing.T, g *Gate) {
 			g.SetPath(0, Path{1, 2})
-			g.Observe(0, time.Millisecond)
+			g.Observe(0, Sample{RTT: time.Millisecond})
 			g.SetPath(0, path)
 			time.Sleep(trip)
 			for range 3 {
-				g.Observe(0, trip)
+				g.Observe(0, Sample{RTT: trip})
 			}
 			require.Equal(t, wantOpen, g.IsOpen(0), "%+v", path)
 		})
@@ -274,7 +274,7 @@ func TestFailoverIsNoBaseline(t *testing.T) {
 	withGate(t, congested, func(t *testing.T, g *Gate) {
 		time.Sleep(3 * time.Second)
 		g.SetPath(0, Path{1, 2})
-		g.Observe(0, 3*time.Second)
+		g.Observe(0, Sample{RTT: 3*time.Second})
 		require.Less(t, g.RoundTrip(), time.Second)
 	})
 }

@@ -35,32 +35,38 @@ type Path struct {
 // congestion tracks the excess of a tier's RTTs over the baselines of its lanes. All slots share one congestion value,
 // because a client calls each slot too rarely to detect an overload in time.
 type congestion struct {
-	active         atomic.Bool   // whether the tier is congested
-	activeSince    time.Duration // when the congestion began, as the node's uptime
+	active         atomic.Bool   // the tier is congested: slow, and a queueing delay explains that
+	slow           bool          // the excess is above the threshold, for whatever reason
+	explained      time.Duration // the decaying maximum of the excess that queueing delays can explain
+	slowSince      time.Duration // when the tier became slow, as the node's uptime
 	confirmed      bool          // a batch that was sent after that was slow too
 	lastExcess     time.Duration // the latest excess
-	smoothedExcess time.Duration // while active, a moving average; otherwise the lower of the last two excesses
+	smoothedExcess time.Duration // while slow, a moving average; otherwise the lower of the last two excesses
 	observedAt     time.Duration // time of the latest sample, as the node's uptime
 }
 
-// observe records an RTT sample and updates the tier's congestion state.
-func (l *lane) observe(now, rtt, electionTimeout time.Duration) {
+// observe records an RTT sample and updates the tier's congestion state. At most maxExcess of it is due to queueing.
+func (l *lane) observe(now, rtt, maxExcess, electionTimeout time.Duration) {
 	if !l.hasBaseline || l.moved && now-rtt >= l.movedAt { // a batch from before the move has waited for the failover
 		l.minRTT, l.hasBaseline, l.moved = rtt, true, false
 		return
 	}
 	l.minRTT = min(l.minRTT+l.minRTT/1024, rtt) // creeps up, so that an old minimum is forgotten
 	c, excess, threshold := l.congestion, rtt-l.minRTT, electionTimeout/congestionThresholdDivisor
-	if c.active.Load() { // a single fast response does not end an overload
+	if !c.active.Load() && c.stale(now-rtt, electionTimeout) {
+		c.reset()
+	}
+	if c.slow { // a single fast response does not end an overload
 		c.smoothedExcess += (min(excess, 2*c.smoothedExcess) - c.smoothedExcess) / 4
 		threshold /= 2
-		c.confirmed = c.confirmed || now-rtt > c.activeSince && excess >= threshold
+		c.confirmed = c.confirmed || now-rtt > c.slowSince && excess >= threshold
 	} else {
 		c.smoothedExcess = min(excess, c.lastExcess) // require two slow samples, because a single one may be due to an election
-		c.activeSince, c.confirmed = now, false
+		c.slowSince, c.confirmed = now, false
 	}
 	c.lastExcess, c.observedAt = excess, now
-	c.active.Store(c.smoothedExcess >= threshold)
+	c.slow, c.explained = c.smoothedExcess >= threshold, max(min(excess, maxExcess), c.explained*3/4)
+	c.active.Store(c.slow && c.explained >= threshold)
 }
 
 func (l *lane) congested() bool { return l.congestion.active.Load() }
@@ -68,9 +74,10 @@ func (l *lane) congested() bool { return l.congestion.active.Load() }
 // averageRTT returns the lane's baseline plus the tier's smoothed excess.
 func (l *lane) averageRTT() time.Duration { return l.minRTT + l.congestion.smoothedExcess }
 
-// congestedRTT returns averageRTT if recent samples show congestion, and otherwise 0.
+// congestedRTT returns averageRTT if recent samples were slow, and otherwise 0. Timeouts must allow for that whatever
+// the cause.
 func (l *lane) congestedRTT(now, electionTimeout time.Duration) time.Duration {
-	if !l.congested() || l.congestion.stale(now, electionTimeout) {
+	if !l.congestion.slow || l.congestion.stale(now, electionTimeout) {
 		return 0
 	}
 	return l.averageRTT()
@@ -90,7 +97,7 @@ func (c *congestion) stale(now, electionTimeout time.Duration) bool {
 }
 
 func (c *congestion) reset() {
-	c.lastExcess = 0
+	c.lastExcess, c.explained, c.slow = 0, 0, false
 	c.active.Store(false)
 }
 

@@ -203,6 +203,13 @@ func (m *Machine) InstallClientSnapshot(snapshot []byte) error {
 	return nil
 }
 
+// SetClientLevel sets the feature level of a client's machine, in place of a snapshot that would be empty.
+func (m *Machine) SetClientLevel(level byte) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.fsm.SetClientLevel(level)
+}
+
 // Halted returns the reason why the state machine stopped permanently, or nil.
 func (m *Machine) Halted() error {
 	m.mu.RLock()

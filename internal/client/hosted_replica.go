@@ -1,0 +1,39 @@
+package client
+
+import (
+	"context"
+
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+)
+
+// A HostedReplica is the replica in an instance's process. The instance reaches the slots as that replica does: its own by a
+// function call, and the others without a relay.
+type HostedReplica struct {
+	Dial     func(protocol.SlotHello) link.Dial
+	Lifetime context.Context // ends when the replica stops serving clients
+	MayServe func() bool     // false after a pause in which another cluster may have replaced it
+}
+
+func (c *Client) hostedReplica(b *clusterBinding) *HostedReplica {
+	if c.hosted == nil {
+		return nil
+	}
+	return c.hosted(b.cluster)
+}
+
+// dialHosted opens a link through a hosted replica that belongs to the binding's cluster.
+func (d *slotDialer) dialHosted(ctx context.Context, hosted *HostedReplica, binding *clusterBinding) (link.Stream, error) {
+	s, err := hosted.Dial(protocol.SlotHello{Slot: d.hello.Slot, Instance: true})(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if muxStreamOf(s) == nil && !link.IsPipe(s) {
+		s = newOutbox(s)
+	}
+	stopBinding, stopLifetime := context.AfterFunc(binding.ctx, s.Close), context.AfterFunc(hosted.Lifetime, s.Close)
+	return &slotLink{Stream: s, dialer: d, clusterBinding: binding, hosted: hosted, checked: true, stop: func() bool {
+		stopLifetime()
+		return stopBinding()
+	}}, nil
+}

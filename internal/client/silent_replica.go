@@ -1,0 +1,47 @@
+package client
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/link"
+)
+
+// A silenceDetector pings the replica of a main link while a caller waits and nothing arrives. Renewals alone would reveal
+// a frozen replica only after half of the TTL.
+type silenceDetector struct {
+	conn     *muxConn      // nil if the replica is too old to answer pings
+	received atomic.Bool   // a frame has arrived since the last poll
+	pingedAt time.Duration // the uptime at which the unanswered ping was sent, or 0
+}
+
+// poll returns for how long a ping has been unanswered.
+func (d *silenceDetector) poll(now time.Duration, isAwaited func() bool) time.Duration {
+	switch {
+	case d.received.Swap(false):
+		d.pingedAt = 0
+	case d.pingedAt != 0:
+		return now - d.pingedAt
+	case d.conn != nil && isAwaited():
+		d.pingedAt = now
+		d.conn.Ping()
+	}
+	return 0
+}
+
+// maybeLeaveSilentReplica closes the link if another connection is dialed in far less time than a ping has been unanswered,
+// and reports whether it did. A path that has become slow for all replicas is no reason to leave. timeLeft returns the time
+// until the link's renewals time out.
+func (c *Client) maybeLeaveSilentReplica(stream link.Stream, d *silenceDetector, timeLeft func() time.Duration) bool {
+	m := c.Manager
+	silence := d.poll(m.Uptime(), func() bool { return m.AwaitsServer() || c.hasQueries() })
+	if silence == 0 {
+		return false
+	}
+	c.mu.Lock()
+	expected := 2 * c.handshakeTime
+	c.mu.Unlock()
+	expected = max(expected, m.ElectionTimeout/2) + 2*m.CongestedRoundTrip() + c.scheduling.Slack(ackWakeups)
+	return silence > expected && c.slowSwitch.due(m.Uptime(), m.ElectionTimeout) &&
+		c.switchReplica(stream, min(silence/2, timeLeft()), "the replica does not answer: trying the next", func() bool { return !d.received.Load() })
+}

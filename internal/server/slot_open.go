@@ -1,0 +1,48 @@
+package server
+
+import (
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/protocol/mux"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+)
+
+// maxOpenAge is the age in election timeouts at which a SlotOpen is refused. It is less than the shortest lease, so a
+// client that has since returned with a handshake is still known. A wrong clock only costs that handshake.
+const maxOpenAge = 3
+
+// open is the counterpart of handshake for a SlotOpen.
+func (sl *Slot) open(cc *clientConn, o *protocol.SlotOpen) (err error) {
+	g := sl.groups[slotGroup]
+	cc.hello = o.Hello()
+	isKnown := !g.Client(protocol.ClientKey(cc.caller.Name, cc.hello.Secret)).IsZero()
+	if isKnown || sl.isStale(o) {
+		return errStaleConnection
+	}
+	if err := sl.checkHello(cc, new(protocol.Welcome), cc.reserveCapacity()); err != nil {
+		return err
+	}
+	if cc.id, err = cc.enroll(); err != nil {
+		return err
+	}
+	opened := protocol.SlotOpened{Client: cc.id, Owner: sl.ReplicaID(), Level: g.FeatureLevel(), Table: sl.Cluster}
+	if err := mux.SendWithin(cc.stream, opened.Frame(), protocol.OpenDelay); err != nil {
+		return err
+	}
+	g.Machine.View(func(state lockfsm.View) {
+		sl.Mu.Lock()
+		defer sl.Mu.Unlock()
+		// Only a client without state needs no snapshot.
+		if p := state.Registry().Process(cc.id.Replica, cc.id.Epoch); p == nil || p.Batch != 0 {
+			err = errStaleConnection
+		} else if err = cc.registerLocked(); err == nil {
+			cc.snapshotSent[slotGroup] = true
+		}
+	})
+	return err
+}
+
+func (sl *Slot) isStale(o *protocol.SlotOpen) bool {
+	return sl.Clock.Now().Sub(time.UnixMilli(o.SentAt)).Abs() > maxOpenAge*sl.ElectionTimeout
+}

@@ -1,0 +1,85 @@
+package session
+
+import (
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+)
+
+// A SlotManager has no goroutine, since a process may have thousands. One timer polls all slot managers of a node, so that
+// their renewals are sent together.
+
+// A slotRenewal is the last renewal that a SlotManager has sent outside a batch.
+type slotRenewal struct {
+	number    uint64        // 0 if the present link has carried none
+	sentAt    time.Duration // by LeaseClock
+	roundTrip time.Duration // of the last renewal that was acknowledged, in a batch or not
+}
+
+// A Poll is the result of SlotManager.Poll.
+type Poll struct {
+	Renewal    wire.Entry // to be sent, unless its Renewal is 0
+	Deferrable bool       // the lease is long enough for a relay to hold the renewal back
+	Waiting    bool       // an earlier message is unanswered, so the link may be dead
+}
+
+// firstPollDelay is how long a client that has woken is left alone. Most calls are over by then.
+func (m *SlotManager) firstPollDelay() time.Duration { return m.ElectionTimeout / 4 }
+
+// pollAfterLocked schedules the next poll. The lower bound prevents a busy loop as the owner's lease runs out.
+func (m *SlotManager) pollAfterLocked(delay time.Duration) {
+	if m.ErrLocked() == nil && !m.dormancy.dormant {
+		m.link.SchedulePoll(max(delay, m.ElectionTimeout/200))
+	}
+}
+
+// stopTimersLocked implements leasePolicy.
+func (m *SlotManager) stopTimersLocked() { m.link.CancelPoll() }
+
+func (m *SlotManager) renewalPendingLocked() bool { return m.group.renewals.acked < m.renewal.number }
+
+// batchesSufficeLocked reports whether the client has a batch in flight, and neither holds a lock nor waits in a queue.
+// Separate renewals would then only add to an overload.
+func (m *SlotManager) batchesSufficeLocked() bool {
+	return len(m.group.proposer.inFlight) > 0 && !m.holdsOrWaitsLocked() && m.link.AllowsDormancy()
+}
+
+// untilRenewalLocked returns the time until the next renewal is due, and the interval between two.
+func (m *SlotManager) untilRenewalLocked(now time.Duration) (left, interval time.Duration) {
+	interval = m.renewInterval(m.group.shortestTTLLocked())
+	switch {
+	case m.renewalPendingLocked():
+		return m.renewal.sentAt + m.ElectionTimeout - now, interval
+	case m.dormancy.needsRenewal:
+		return 0, interval
+	}
+	return m.group.renewals.lastAckedSendTime + interval - now, interval
+}
+
+// Poll makes an idle client dormant, or returns a renewal if one is due, and schedules the next poll. With early, it also
+// returns one before it is due, to join those of other slots.
+func (m *SlotManager) Poll(early bool) (p Poll) {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	if m.ErrLocked() != nil || m.maybeGoDormantLocked() {
+		return p
+	}
+	g, now, pending := m.group, m.LeaseClock(), m.renewalPendingLocked()
+	g.maybeStartSenderLocked() // for a default session whose first acquire was never enqueued
+	left, interval := m.untilRenewalLocked(now)
+	p.Waiting = pending || m.dormancy.needsRenewal || len(g.proposer.inFlight) > 0
+	switch {
+	case m.batchesSufficeLocked():
+		left = m.firstPollDelay()
+	case left <= interval/16, early && !pending && left <= interval*3/4:
+		m.renewal.number, m.renewal.sentAt = g.renewals.add(now), now
+		p.Renewal = wire.Entry{Replica: m.self.Replica, Epoch: m.self.Epoch, Renewal: m.renewal.number, At: m.Clock.Now().UnixMilli()}
+		// The acknowledgment must still arrive before the sessions are in jeopardy.
+		untilJeopardy := g.renewals.lastAckedSendTime + m.lease.slotLeaseLeft/2 - now
+		p.Deferrable = !p.Waiting && m.renewal.roundTrip+2*protocol.SlotRenewalDelay(m.ElectionTimeout) < untilJeopardy
+		left += interval // the link times out then
+	}
+	m.pollAfterLocked(min(left, interval))
+	return p
+}
