@@ -41,7 +41,7 @@ func (in *Instance) serveAt(listener net.Listener) {
 	t := peer.New(peer.Config{
 		Self:     peer.Identity{Cluster: in.Cluster, ElectionTimeout: in.ElectionTimeout},
 		Listener: listener, Network: engine.Network(), TLS: engine.Certificates, InstanceStream: in.serve,
-		Logger: in.Log, CPUStarvationSlack: in.Scheduling.Slack,
+		Logger: in.Log, CPUStarvationSlack: in.Scheduling.Slack, Schedule: &in.schedule,
 	})
 	in.closeTransport()
 	in.transport.Store(t)

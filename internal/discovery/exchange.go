@@ -15,7 +15,7 @@ func (in *Instance) exchangeLoop() {
 	var waiting, listProblem waitLog
 	rival, clock := waitLog{level: slog.LevelWarn}, waitLog{level: slog.LevelWarn}
 	wasAlone := false
-	for interval := in.unit() / 4; in.Sleep(in.unit()/minPauseDivisor) && in.Sleep(interval, in.wake); {
+	for interval := in.unit() / 4; in.sleepAtLeast(in.unit()/minPauseDivisor, interval, in.wake); {
 		in.mu.Lock()
 		in.checkPauseLocked()
 		in.maybeResumeLocked()
@@ -50,7 +50,7 @@ func (in *Instance) exchangeLoop() {
 func (in *Instance) exchangeIntervalLocked() time.Duration {
 	isBystander := in.hosted == nil && in.list.has(in.address) && !in.isFounderLocked()
 	if in.isSteadyLocked() || isBystander && in.following.quiet(in.Uptime()) > settleFactor*in.unit() {
-		return in.unit()
+		return in.schedule.Until(in.unit())
 	}
 	return in.unit() / 4
 }
@@ -136,7 +136,7 @@ func (in *Instance) searchLocked() string {
 	}
 	own, _ := slices.BinarySearch(listed, in.address) // so that the instances try different addresses
 	in.turn++
-	in.searchAfter = in.Uptime() + in.unit()
+	in.searchAfter = in.Uptime() + in.unit()*7/8 // two rounds may be a little less than a unit apart
 	return listed[(own+in.turn)%len(listed)]
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -52,6 +53,7 @@ type Instance struct {
 	id        string
 	dir       *directory
 	recorder  recorder
+	schedule  raft.Schedule                  // shared with the hosted replica
 	transport atomic.Pointer[peer.Transport] // nil until the instance has an address
 	numVoters atomic.Int32                   // of the cluster that it follows; lets the client count them without mu
 	wake      chan struct{}                  // makes the instance exchange reports now
@@ -105,6 +107,7 @@ func New(cfg Config) (*Instance, error) {
 	}
 	in.list.rooted, in.clocks.compared = make(map[string]bool), make(chan struct{})
 	in.list.maxAge = in.Discovery.AnswerAge
+	in.cfg.Engine.Schedule = &in.schedule
 	in.lookUpAsListed()
 	in.hostBackoff = backoff.Exponential{Min: minHostBackoffFactor * in.unit(), Max: maxHostBackoffFactor * in.unit()}
 	err := in.readBackup()
@@ -134,6 +137,24 @@ func (in *Instance) Start() {
 // unit returns the duration from which the instance derives its intervals and timeouts.
 func (in *Instance) unit() time.Duration {
 	return max(in.ElectionTimeout, cmp.Or(in.Discovery.Unit, peer.BaseTimeout(0)))
+}
+
+// sleepAtLeast sleeps for d or until wake is ready, but at least for minPause. It reports whether the instance still runs.
+func (in *Instance) sleepAtLeast(minPause, d time.Duration, wake <-chan struct{}) bool {
+	earliest := in.Uptime() + minPause
+	if !in.Sleep(d, wake) {
+		return false
+	}
+	rest := earliest - in.Uptime()
+	if rest <= 0 {
+		return true
+	}
+	isRunning := in.Sleep(rest)
+	select {
+	case <-wake: // the caller's next round covers it
+	default:
+	}
+	return isRunning
 }
 
 // ageLocked returns the instance's age, which is never 0.

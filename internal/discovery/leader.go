@@ -42,6 +42,9 @@ func (in *Instance) planLoop() {
 		if interval = in.unit(); l != nil {
 			interval = l.round()
 		}
+		if interval == in.unit() { // nothing is in progress
+			interval = in.schedule.Until(interval)
+		}
 	}
 }
 

@@ -150,7 +150,7 @@ func normalize(answer []string) (addresses []string, err error) {
 // listLoop calls Discover until the instance stops: every two seconds or, while instances wait for it, twice a second.
 func (in *Instance) listLoop() {
 	var timeout raft.Timeout
-	for hasAnswered := false; ; {
+	for hasAnswered, isSteady := false, false; ; {
 		askedAt := in.Uptime()
 		addresses, err := in.discover(&timeout)
 		if err == nil {
@@ -164,12 +164,17 @@ func (in *Instance) listLoop() {
 			in.cfg.OnFailure(err)
 			return
 		}
-		for start, due := in.Uptime(), false; !due; {
-			if !in.Sleep(in.unit() / 2) {
+		for polls, due := 1, false; !due; polls++ {
+			wait := in.unit() / 2
+			if isSteady { // otherwise the list might need another answer to settle
+				wait = in.schedule.Until(wait)
+			}
+			if !in.Sleep(wait) {
 				return
 			}
 			in.mu.Lock()
-			due = !in.isSteadyLocked() || in.list.mayBeBehind || in.Uptime()-start >= 2*in.unit()
+			isSteady = in.isSteadyLocked()
+			due = !isSteady || in.list.mayBeBehind || polls == 4
 			in.mu.Unlock()
 		}
 	}

@@ -64,7 +64,7 @@ func (in *Instance) recordLoop() {
 			problem = err.Error()
 		}
 		failure.update(in.Env, "a restart of this process would start empty", problem)
-		if !in.Sleep(minPause) || !in.Sleep(time.Second-minPause, changed) {
+		if !in.sleepAtLeast(minPause, in.schedule.Until(time.Second), changed) {
 			return
 		}
 	}

@@ -49,11 +49,11 @@ func (ls *State) goUnlessRunning(running *chan struct{}, f func()) {
 	})
 }
 
-// awaitNextCheck sleeps for d if this replica leads a group, and otherwise until it does. It returns false if the node
+// awaitNextCheck sleeps for up to d if this replica leads a group, and otherwise until it does. It returns false if the node
 // has stopped.
 func (ls *State) awaitNextCheck(d time.Duration) bool {
 	if len(ls.Leading()) > 0 {
-		return ls.Sleep(d)
+		return ls.Sleep(ls.schedule.Until(d))
 	}
 	select {
 	case <-ls.becameLeader:

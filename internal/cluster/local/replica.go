@@ -41,11 +41,20 @@ func (r *Replica) Attach(host raft.Host, id raft.Identity) {
 // Start records this incarnation (run of the process) in the log of each group, and starts expiring leases in the
 // groups that this replica leads.
 func (r *Replica) Start(s Startup) {
+	r.schedule = r.Schedule()
 	r.startWith(func(g *Group) { groupBooter{g, r}.recordIncarnation(s) })
 }
 
 // Host returns the host of the Raft engines. The result changes at Attach, so callers must not keep it.
 func (r *Replica) Host() raft.Host { return r.engines.current.Load().host }
+
+// Schedule returns the schedule of the host's timers, or nil if it has none.
+func (r *Replica) Schedule() *raft.Schedule {
+	if host, ok := r.Host().(raft.ScheduledHost); ok {
+		return host.Schedule()
+	}
+	return nil
+}
 
 // Engine returns the engine of a group. As with Host, callers must not keep it.
 func (r *Replica) Engine(group int) raft.Engine { return r.engines.current.Load().groups[group] }

@@ -27,8 +27,9 @@ type State struct {
 	logs         Logs
 	hooks        Hooks
 	observers    []Observer
-	becameLeader chan struct{} // signaled when this replica becomes the leader of a group
-	indexes      listIndexes   // sorted name indexes, shared by ListAfter calls
+	becameLeader chan struct{}  // signaled when this replica becomes the leader of a group
+	schedule     *raft.Schedule // times the leader loop; nil without a Raft host
+	indexes      listIndexes    // sorted name indexes, shared by ListAfter calls
 }
 
 // Logs are the logs that drive the state machines of a State.

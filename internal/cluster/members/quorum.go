@@ -37,9 +37,9 @@ func (m *Monitor) OnLeaderless() { proc.Signal(m.quorum.leaderless) }
 // idle replica.
 func (m *Monitor) quorumLoop() {
 	for undecided := false; ; {
-		wait := m.ElectionTimeout
+		wait := m.local.Schedule().Until(m.ElectionTimeout)
 		if undecided {
-			wait /= 8
+			wait = m.ElectionTimeout / 8
 		}
 		if !m.Sleep(wait, m.quorum.leaderless) {
 			return

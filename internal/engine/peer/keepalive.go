@@ -22,6 +22,7 @@ type watchdog struct {
 	mu         sync.Mutex
 	timer      *time.Timer
 	stopped    bool
+	wait       time.Duration // what the timer was set to; less than an interval if that aligns it with other connections
 	idleFor    time.Duration // how long nothing has arrived
 	idleWait   raft.Attempt  // holds the time limit for the current silence; the connection is closed when idleFor reaches that limit
 	healthyFor time.Duration // time since the last idle tick; each long healthy period shrinks the timeout
@@ -50,7 +51,8 @@ func (c *Conn) startWatchdog() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.stopped {
-		w.timer = time.AfterFunc(c.keepaliveInterval(), c.tick)
+		w.wait = c.keepaliveInterval()
+		w.timer = time.AfterFunc(w.wait, c.tick)
 	}
 }
 
@@ -89,20 +91,22 @@ func (c *Conn) checkIdle() (dead bool) {
 		return false
 	}
 	if w.received.Swap(false) || !w.reading.Load() {
-		if w.idleFor, w.healthyFor = 0, w.healthyFor+interval; w.healthyFor >= t.baseTimeoutTimes(maxIdleFactor) {
+		if w.idleFor, w.healthyFor = 0, w.healthyFor+w.wait; w.healthyFor >= t.baseTimeoutTimes(maxIdleFactor) {
 			w.healthyFor = 0
 			t.idleTimeout(c.replica).Shrink()
 		}
+		w.wait = t.cfg.Schedule.Until(interval)
 	} else {
 		if w.idleFor == 0 {
 			w.idleWait = t.idleTimeout(c.replica).Begin(t.baseTimeoutTimes(initialIdleFactor))
 		}
-		if w.idleFor, w.healthyFor = w.idleFor+interval, 0; w.idleFor+interval/2 >= w.idleWait.TimeLimit+slack {
+		if w.idleFor, w.healthyFor = w.idleFor+w.wait, 0; w.idleFor+interval/16 >= w.idleWait.TimeLimit+slack {
 			w.idleWait.RecordTimeout() // lengthens the idle timeout for later connections
 			return true
 		}
+		w.wait = min(interval, w.idleWait.TimeLimit+slack-w.idleFor)
 	}
-	w.timer.Reset(interval)
+	w.timer.Reset(w.wait)
 	return false
 }
 

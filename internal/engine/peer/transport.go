@@ -85,6 +85,9 @@ type Config struct {
 	// the number of times that the operation waits for a CPU.
 	CPUStarvationSlack func(wakeups int) time.Duration
 
+	// Schedule times the keepalives. If it is nil, the Transport has its own.
+	Schedule *raft.Schedule
+
 	Logger *slog.Logger
 	Faults FaultInjector // nil in production
 }
@@ -123,6 +126,9 @@ type Transport struct {
 
 // New returns a Transport that accepts connections on cfg.Listener. It takes ownership of the listener.
 func New(cfg Config) *Transport {
+	if cfg.Schedule == nil {
+		cfg.Schedule = new(raft.Schedule)
+	}
 	t := &Transport{
 		cfg:          cfg,
 		opened:       make(chan struct{}),

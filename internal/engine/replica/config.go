@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
 // A Config describes the replica to run. Its fields match those of quorumlock.Options with the same names. The caller
@@ -42,6 +43,9 @@ type Config struct {
 	// SchedulingSlack returns the time to add to the timeout of an operation, to allow for CPU starvation. wakeups is
 	// the number of goroutine wakeups on the operation's path, each of which may wait for a CPU. It may be nil.
 	SchedulingSlack func(wakeups int) time.Duration
+
+	// Schedule times the replica's polls and keepalives, so that the caller's can coincide with them. It may be nil.
+	Schedule *raft.Schedule
 
 	// OnListen is called with each new listener, so that the caller can close it while the replica is blocked on the
 	// disk. It may be nil.

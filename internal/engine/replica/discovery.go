@@ -79,11 +79,12 @@ func (r *Replica) verifyJoinRequest(cfg *Config, request *peer.JoinRequest) (raf
 // searchPeers probes the addresses in Options.Peers while this replica has no contact with a leader. The peers may have
 // moved or been replaced, so that no recorded address reaches them. It returns when the replica is closed.
 func (r *Replica) searchPeers(cfg *Config) {
-	ticker := time.NewTicker(r.electionTimeout)
-	defer ticker.Stop()
+	timer := time.NewTimer(r.electionTimeout)
+	defer timer.Stop()
 	for {
 		select {
-		case <-ticker.C:
+		case <-timer.C:
+			timer.Reset(r.schedule.Until(r.electionTimeout))
 		case <-r.closing:
 			return
 		}

@@ -48,14 +48,15 @@ type voterContact struct {
 const maxLivenessReportSize = 64 << 10
 
 // livenessReportLoop periodically rebuilds the liveness report while this replica is the leader. messageConn sends it.
-// On any replica, the loop's ticker also tells the receivers of slow snapshot transfers that their snapshot is still on
+// On any replica, the loop's timer also tells the receivers of slow snapshot transfers that their snapshot is still on
 // its way.
 func (r *Replica) livenessReportLoop() {
-	ticker := time.NewTicker(r.electionTimeout)
-	defer ticker.Stop()
+	timer := time.NewTimer(r.electionTimeout)
+	defer timer.Stop()
 	for {
 		select {
-		case <-ticker.C:
+		case <-timer.C:
+			timer.Reset(r.schedule.Until(r.electionTimeout))
 			r.sendSnapshotNotices()
 		case <-r.delays.changed:
 		case <-r.closing:

@@ -18,11 +18,12 @@ import (
 // confirms no read and no entry. A non-voter does not count toward a quorum, and dragonboat ignores responses from
 // non-members.
 func (r *Replica) probeNonVoters() {
-	ticker := time.NewTicker(r.electionTimeout)
-	defer ticker.Stop()
+	timer := time.NewTimer(r.electionTimeout)
+	defer timer.Stop()
 	for round := 0; ; round++ {
 		select {
-		case <-ticker.C:
+		case <-timer.C:
+			timer.Reset(r.schedule.Until(r.electionTimeout))
 		case <-r.closing:
 			return
 		}

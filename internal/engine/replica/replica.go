@@ -6,6 +6,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -31,6 +32,7 @@ type Replica struct {
 	reporter        *reporter
 	electionTimeout time.Duration // also the base of the timeouts for calls without a deadline
 	tick            time.Duration
+	schedule        *raft.Schedule
 	bootstrapWait   time.Duration // how long a bootstrap waits for missing initial members
 
 	// timeouts holds the adaptive timeouts for a round of handshakes and for reading which replicas were removed.
@@ -117,6 +119,7 @@ func newReplica(cfg Config, dir *directory, machines []raft.StateMachine, ev raf
 		events:            ev,
 		electionTimeout:   cfg.ElectionTimeout,
 		tick:              tickInterval(cfg.ElectionTimeout),
+		schedule:          cmp.Or(cfg.Schedule, new(raft.Schedule)),
 		bootstrapWait:     peer.AnnounceTime(cfg.ElectionTimeout), // every running peer dials this replica within that time
 		dir:               dir,
 		closing:           make(chan struct{}),

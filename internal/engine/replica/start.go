@@ -18,6 +18,7 @@ import (
 	"github.com/lni/vfs"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
 )
 
@@ -174,6 +175,7 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 		Logger:              r.logger,
 		Faults:              cfg.Faults,
 
+		Schedule:           r.schedule,
 		CPUStarvationSlack: cfg.SchedulingSlack,
 		HandleQuery:        func(q peer.Query) peer.QueryResponse { return r.handleDiscovery(&cfg, q) },
 	})
@@ -219,6 +221,7 @@ func (r *Replica) startHost(cfg Config) error {
 	}
 	err = catchPanic("start the engine", func() (err error) {
 		r.host, err = dragonboat.NewNodeHost(conf)
+		r.schedule.Restart() // dragonboat's workers have just started tickers of 200 ms and 1 s
 		if err == nil && r.host == nil {
 			err = errNoHost
 		}
@@ -315,6 +318,11 @@ func (s *shard) start(cfg Config, bootstrapping bool) error {
 func tickInterval(electionTimeout time.Duration) time.Duration {
 	return min(electionTimeout/11, 100*time.Millisecond).Truncate(time.Millisecond)
 }
+
+var _ raft.ScheduledHost = (*Replica)(nil)
+
+// Schedule implements raft.ScheduledHost.
+func (r *Replica) Schedule() *raft.Schedule { return r.schedule }
 
 // ticks converts timeout (Options.ElectionTimeout) to dragonboat's election timeout and heartbeat interval, in ticks.
 // Dragonboat randomizes each replica's timeout between electionTicks and 2*electionTicks-1, that is, between about half
