@@ -220,32 +220,46 @@ func (in *Instance) watch(h *hosted, r Replica) error {
 	defer cancel()
 	drain.Go(func() { in.drainOnRequest(draining, h, r) })
 	var led *summary
-	var summaryAt, checkedAt time.Duration
+	var summaryAt, checkedAt time.Duration // their limits allow for timer jitter
 	for {
+		steadyFor, changed := in.steadyFor(r) // before RaftState, so that no change is missed
 		state := r.RaftState()
 		if err := r.Err(); err != nil { // after RaftState, which means nothing once the replica has failed
 			return err
 		}
 		if !state.Quorum || state.Leader != h.id {
 			led = nil
-		} else if led == nil || state.Ready && led.lowestToken().IsZero() || in.Uptime()-summaryAt >= in.unit()/2 {
+		} else if led == nil || state.Ready && led.lowestToken().IsZero() || in.Uptime()-summaryAt >= in.unit()*7/16 {
 			led, summaryAt = summarize(r.Status()), in.Uptime()
 		}
 		in.updateState(h, state, led)
 		interval := in.unit() / 8
 		if !state.Ready && h.cluster.Version > 0 { // the leader waits for it
 			interval /= 4
+		} else if state.Quorum {
+			interval = in.schedule.Until(max(interval, steadyFor))
 		}
-		if in.Sleep(interval, h.ctx.Done(), r.Stopped()); h.ctx.Err() != nil {
+		if in.Sleep(interval, h.ctx.Done(), r.Stopped(), changed); h.ctx.Err() != nil {
 			return context.Cause(h.ctx)
 		}
-		if in.Uptime()-checkedAt >= in.unit() {
+		if in.Uptime()-checkedAt >= in.unit()*15/16 {
 			if err := in.dir.checkReplica(); err != nil {
 				return err
 			}
 			checkedAt = in.Uptime()
 		}
 	}
+}
+
+// steadyFor returns for how long the state of r needs no poll, unless changed is closed.
+func (in *Instance) steadyFor(r Replica) (d time.Duration, changed <-chan struct{}) {
+	in.mu.Lock()
+	isSteady := in.isSteadyLocked() && in.hosted != nil && in.hosted.state.Ready
+	in.mu.Unlock()
+	if !isSteady {
+		return 0, nil
+	}
+	return r.Roster().Steady()
 }
 
 func (in *Instance) updateState(h *hosted, state RaftState, led *summary) {

@@ -97,6 +97,14 @@ func (ro *Roster) ledGroups() (groups []*memberGroup) {
 	return groups
 }
 
+// Steady is like raft.ScheduledHost.Steady.
+func (ro *Roster) Steady() (d time.Duration, changed <-chan struct{}) {
+	if host, ok := ro.local.Host().(raft.ScheduledHost); ok {
+		return host.Steady()
+	}
+	return 0, nil
+}
+
 // memberLoop logs each new configuration risk (see Status.Warnings). If wantsPromotion is set, it also promotes this
 // replica to voter as soon as the cluster has fewer than the maximum number of voters.
 func (ro *Roster) memberLoop(wantsPromotion bool) {

@@ -13,6 +13,9 @@ type Schedule struct{ origin atomic.Pointer[time.Time] }
 type ScheduledHost interface {
 	// Schedule returns the schedule of those timers.
 	Schedule() *Schedule
+	// Steady returns for how long every group keeps its leader, its voters and its contact, unless changed is closed or
+	// the host fails. It returns 0 if it cannot tell.
+	Steady() (d time.Duration, changed <-chan struct{})
 }
 
 // Restart makes all periods count from now, so that they coincide with tickers that have just started.

@@ -25,8 +25,9 @@ type registry struct {
 	storedMembers  map[uint64]string // the addresses of the initial members that the data directory has saved
 	peersOption    []string          // Options.Peers: addresses without IDs, at which replicas are discovered by probing
 
-	membershipChanged chan struct{} // signaled when the membership may have changed
-	memberAdded       chan struct{} // signaled when a member was added
+	membershipChanged chan struct{}  // signaled when the membership may have changed
+	memberAdded       chan struct{}  // signaled when a member was added
+	changed           proc.Broadcast // notified when the members or a leader may have changed
 
 	mu           sync.RWMutex
 	removedFrom  map[uint64]bool            // shards (Raft groups) from which this replica is known to be removed
@@ -59,7 +60,7 @@ func (r *registry) Add(shard, replica uint64, _ string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.known[key] = strconv.FormatUint(replica, 10)
-	proc.Signal(r.membershipChanged)
+	r.signalChange()
 	proc.Signal(r.memberAdded)
 }
 
@@ -68,7 +69,7 @@ func (r *registry) Remove(shard, replica uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.known, raftio.GetNodeInfo(shard, replica))
-	proc.Signal(r.membershipChanged)
+	r.signalChange()
 }
 
 // RemoveShard is called by dragonboat when it applies this replica's removal from a shard.
@@ -85,7 +86,25 @@ func (r *registry) markSelfRemovedFrom(shard uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.removedFrom[shard] = true
+	r.signalChange()
+}
+
+func (r *registry) signalChange() {
 	proc.Signal(r.membershipChanged)
+	r.changed.Notify()
+}
+
+// size returns the sum of the groups' numbers of members.
+func (r *registry) size() (n int) {
+	r.mu.RLock()
+	known := slices.Collect(maps.Keys(r.known))
+	r.mu.RUnlock()
+	for _, member := range known {
+		if !r.store.Removed(member.ReplicaID) {
+			n++
+		}
+	}
+	return n
 }
 
 // removedCount returns the number of shards from which this replica was removed.

@@ -12,7 +12,6 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
 // A shard implements raft.Engine for one Raft group. "Shard" is dragonboat's term for a group.
@@ -185,7 +184,7 @@ func (l leaderListener) LeaderUpdated(info raftio.LeaderInfo) {
 	s.leaderChanged = make(chan struct{})
 	notify := r.events.OnLeaderChange
 	r.mu.Unlock()
-	proc.Signal(r.registry.membershipChanged) // a snapshot may have changed the membership
+	r.registry.signalChange() // a snapshot may have changed the membership
 	if notify != nil {
 		notify(int(s.id-firstShardID), info.LeaderID, info.Term)
 	}
