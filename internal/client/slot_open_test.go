@@ -1,0 +1,98 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+)
+
+// openUnanswered starts a client's first fast call, and returns once the owner has granted it. The answer is lost.
+func openUnanswered(t *testing.T, c *simtest.WatchedClient, owner *quorumlock.Node) (<-chan simtest.Outcome, quorumlock.Holder) {
+	name := simtest.NameInSlot(0, 0)
+	simtest.Acquired(t, owner, simtest.NameInSlot(0, 1)) // so that the slot has an owner
+	synctest.Wait()
+	c.Way.SetFaults(lab.Faults{Drop: [2]bool{false, true}})
+	call := simtest.InBackground(func() (*quorumlock.Hold, error) { return c.TryAcquire(t.Context(), name) })
+	simtest.Elapse(100 * time.Millisecond)
+	info, err := owner.Describe(simtest.Soon(t), name)
+	require.NoError(t, err)
+	require.Len(t, info.Holders, 1)
+	return call, info.Holders[0]
+}
+
+func TestUnansweredOpen(t *testing.T) {
+	for name, c := range map[string]struct {
+		meanwhile func(t *testing.T, owner *quorumlock.Node)
+		repeated  bool
+	}{
+		"same owner": {func(*testing.T, *quorumlock.Node) {}, false},
+		"handover":   {func(t *testing.T, owner *quorumlock.Node) { require.NoError(t, owner.Shutdown(simtest.Soon(t))) }, false},
+		"lost table": {func(t *testing.T, owner *quorumlock.Node) { require.NoError(t, owner.Close()) }, true},
+		"forgotten":  {func(*testing.T, *quorumlock.Node) { simtest.Elapse(2 * quorumlock.DefaultSessionTTL) }, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withPeerTap(t, func(t *testing.T, l *simtest.Links, _ *peerTap, order []uint64) {
+				n := simtest.WatchClient(t, l, nil, order[4])
+				defer n.Close()
+				call, first := openUnanswered(t, n, l.Node(order[0]))
+				n.Way.SetReachable()
+				n.Way.Cut()
+				c.meanwhile(t, l.Node(order[0]))
+				n.Way.SetFaults(lab.Faults{})
+				n.Way.SetReachable(order[4])
+
+				got := <-call
+				require.NoError(t, got.Err)
+				require.Equal(t, c.repeated, got.Hold.Token() > first.Token)
+				require.Equal(t, c.repeated, got.Hold.Session().ID() != first.Session)
+				require.NoError(t, got.Hold.Validate(simtest.Soon(t)))
+				require.NoError(t, got.Hold.Release(simtest.Soon(t)))
+				_, err := l.Node(order[4]).TryAcquire(simtest.Soon(t), simtest.NameInSlot(0, 0))
+				require.NoError(t, err)
+			})
+		})
+	}
+}
+
+func TestOpenAtAnOwnerThatNeedsAHandshake(t *testing.T) {
+	withPeerTap(t, func(t *testing.T, l *simtest.Links, tap *peerTap, order []uint64) {
+		simtest.Acquired(t, l.Node(order[0]), simtest.NameInSlot(0, 1))
+		tap.refuseMux.Store(true)
+		c := simtest.WatchClient(t, l, nil, order[4])
+		defer c.Close()
+		began := time.Now()
+		h := simtest.Acquired(t, c.Node, simtest.NameInSlot(0, 0))
+		require.Less(t, time.Since(began), quorumlock.DefaultElectionTimeout/4)
+		require.Positive(t, simtest.LeastRemaining([]*quorumlock.Hold{h}, 4*quorumlock.DefaultElectionTimeout))
+	})
+}
+
+func TestDeniedOpenFailsOnlyItsCall(t *testing.T) {
+	withPeerTap(t, func(t *testing.T, l *simtest.Links, _ *peerTap, order []uint64) {
+		var denied atomic.Bool
+		l.Caller.Authorize = func(_ context.Context, verb, _ string) error {
+			if verb == link.VerbConnect && denied.Load() {
+				return errors.New("not now")
+			}
+			return nil
+		}
+		c := simtest.WatchClient(t, l, nil, order[4])
+		defer c.Close()
+		denied.Store(true)
+		_, err := c.Acquire(simtest.Soon(t), simtest.NameInSlot(0, 0))
+		require.ErrorIs(t, err, quorumlock.ErrDenied)
+		denied.Store(false)
+		synctest.Wait()
+		simtest.Acquired(t, c.Node, simtest.NameInSlot(0, 0))
+	})
+}

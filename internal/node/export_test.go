@@ -1,0 +1,10 @@
+package node
+
+import (
+	"github.com/quorumlock/quorumlock/internal/protocol"
+)
+
+// ProbeHasHostedRoute reports whether an instance would reach the slots of a cluster through its own replica.
+func ProbeHasHostedRoute(n *Node, clusterID string) bool {
+	return routeThroughHosted(n.role.(*Instance).discovery, protocol.ClusterRef{ID: clusterID}) != nil
+}

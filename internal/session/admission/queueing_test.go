@@ -1,0 +1,42 @@
+package admission
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+)
+
+func TestOnlyQueueingMakesASlowLaneCongested(t *testing.T) {
+	for sample, want := range map[Sample]bool{
+		{RTT: trip}:                 true, // from an earlier release
+		{RTT: trip, Reported: true}: false,
+		{RTT: trip, Reported: true, Queueing: 100 * time.Microsecond}: false,
+		{RTT: trip, Reported: true, Queueing: 10 * time.Millisecond}:  true,
+	} {
+		withGate(t, []time.Duration{time.Millisecond}, func(t *testing.T, g *Gate) {
+			for range 3 {
+				g.Observe(0, sample)
+			}
+			require.Equal(t, want, !g.IsOpen(0), "%+v", sample)
+			require.Positive(t, g.RoundTrip(), "timeouts allow for any cause")
+		})
+	}
+}
+
+func TestCallThatFindsNothingInFlightIsNotRefused(t *testing.T) {
+	withGate(t, congested, func(t *testing.T, g *Gate) {
+		<-time.After(2 * trip)
+		for range 3 {
+			g.Observe(0, Sample{RTT: trip})
+			deadline := time.Now().Add(time.Millisecond)
+			ticket, err := g.Enter(0, "first", deadline)
+			require.NoError(t, err)
+			_, err = g.Enter(1, "second", deadline)
+			require.ErrorIs(t, err, errs.ErrBusy)
+			ticket.Release()
+		}
+	})
+}
