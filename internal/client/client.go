@@ -44,6 +44,7 @@ type Client struct {
 	claimsFrom    atomic.Int64 // the highest Welcome.ClaimsFrom so far
 
 	hosted       func(protocol.ClusterRef) *HostedReplica // set for an instance; returns nil unless it hosts a replica of that cluster
+	triedHosted  atomic.Value                             // the Lifetime of the last hosted replica to which the main link was moved
 	router       slotRouter                               // chooses the connection that carries each slot link
 	mainConn     *muxConn                                 // the main link, multiplexed; nil if its replica cannot multiplex
 	canMultiplex atomic.Bool                              // whether the replica of the latest link can multiplex
@@ -223,8 +224,8 @@ func (c *Client) multiplex(l establishedLink) establishedLink {
 }
 
 // serve implements clientHooks.
-func (c *Client) serve(stream link.Stream, done <-chan struct{}, ended func(error)) {
-	silence := &silenceDetector{conn: c.mainConn}
+func (c *Client) serve(stream link.Stream, ended func(error)) {
+	silence, done := &silenceDetector{conn: c.mainConn}, make(chan struct{})
 	c.Manager.Goroutines.Go(func() { c.monitorLink(stream, silence, done) })
 	c.Manager.Goroutines.Go(func() {
 		err := receiveLoop(stream, func(frame []byte) error {
@@ -234,6 +235,7 @@ func (c *Client) serve(stream link.Stream, done <-chan struct{}, ended func(erro
 		if c.slowSwitch.slow.Store(false); c.mainConn != nil {
 			c.mainConn.Close()
 		}
+		close(done)
 		ended(err)
 	})
 }
@@ -289,7 +291,7 @@ func (c *Client) monitorLink(stream link.Stream, silence *silenceDetector, done 
 	// A session with a shorter TTL may be opened meanwhile. A TTL is at least five election timeouts, so checking once per
 	// election timeout notices that session in time.
 	for left := time.Duration(0); m.Sleep(min(left, m.ElectionTimeout), done) && !proc.IsClosed(done); {
-		if c.maybeLeaveSlowReplica(stream) || c.maybeLeaveSilentReplica(stream, silence, timeLeft) {
+		if c.maybeLeaveSlowReplica(stream) || c.maybeLeaveSilentReplica(stream, silence, timeLeft) || c.maybeMoveToHosted(stream) {
 			return
 		}
 		if left = c.confirmTimeLeft(timeLeft); left <= 0 {

@@ -64,8 +64,8 @@ type Conn struct {
 // clientHooks are the methods in which a Client and a SlotClient differ.
 type clientHooks interface {
 	// serve starts to handle the frames of a link, and returns. Once the link has ended, it calls ended in a goroutine
-	// that may block, which closes done.
-	serve(stream link.Stream, done <-chan struct{}, ended func(error))
+	// that may block.
+	serve(stream link.Stream, ended func(error))
 	// onLinkClosed is called after a link has ended, and reports whether to reconnect.
 	onLinkClosed(stream link.Stream) (reconnect bool)
 	// reconnect establishes the next link. It fails only when the manager closes.
@@ -153,7 +153,14 @@ func (c *Conn) setIncarnation(w *protocol.Welcome) {
 // start starts the session manager on the first link.
 func (c *Conn) start(first establishedLink) {
 	c.overridable.Start()
+	c.manager.OnStop(c.closeLink)
 	c.serveLink(first)
+}
+
+func (c *Conn) closeLink() {
+	if stream := c.Current(); stream != nil {
+		stream.Close()
+	}
 }
 
 // serveLink makes l the current link, and arranges for its replacement when it ends. It first starts a new incarnation
@@ -169,13 +176,14 @@ func (c *Conn) serveLink(l establishedLink) {
 	m.SetPath(relayOf(stream), replica)
 	c.revision.Store(int64(l.welcome.Revision))
 	c.setLink(stream)
-	start, done, cancelClose := m.Uptime(), make(chan struct{}), context.AfterFunc(m.Ctx, stream.Close)
+	if m.Ctx.Err() != nil { // closeLink may have missed it
+		stream.Close()
+	}
+	start := m.Uptime()
 	m.Goroutines.Add(1)
-	c.hooks.serve(stream, done, func(err error) {
+	c.hooks.serve(stream, func(err error) {
 		defer m.Goroutines.Done()
-		close(done)
 		c.setLink(nil)
-		cancelClose()
 		stream.Close()
 		if m.Ctx.Err() == nil {
 			m.Log.Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelInfo), "link to a replica ended", "replica", replica, "err", err)

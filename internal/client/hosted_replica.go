@@ -10,7 +10,9 @@ import (
 // A HostedReplica is the replica in an instance's process. The instance reaches the slots as that replica does: its own by a
 // function call, and the others without a relay.
 type HostedReplica struct {
-	Dial     func(protocol.SlotHello) link.Dial
+	DialMain link.Dial
+	IsVoter  func() bool // and in contact with a quorum
+	DialSlot func(protocol.SlotHello) link.Dial
 	Lifetime context.Context // ends when the replica stops serving clients
 	MayServe func() bool     // false after a pause in which another cluster may have replaced it
 }
@@ -24,7 +26,7 @@ func (c *Client) hostedReplica(b *clusterBinding) *HostedReplica {
 
 // dialHosted opens a link through a hosted replica that belongs to the binding's cluster.
 func (d *slotDialer) dialHosted(ctx context.Context, hosted *HostedReplica, binding *clusterBinding) (link.Stream, error) {
-	s, err := hosted.Dial(protocol.SlotHello{Slot: d.hello.Slot, Instance: true})(ctx)
+	s, err := hosted.DialSlot(protocol.SlotHello{Slot: d.hello.Slot, Instance: true})(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -36,4 +38,17 @@ func (d *slotDialer) dialHosted(ctx context.Context, hosted *HostedReplica, bind
 		stopLifetime()
 		return stopBinding()
 	}}, nil
+}
+
+// maybeMoveToHosted moves the main link to the hosted replica, and reports whether it did. An instance connects before it
+// hosts one, so all would stay at the founder. It moves once for each replica, since it leaves only a faulty one.
+func (c *Client) maybeMoveToHosted(stream link.Stream) bool {
+	hosted := c.hostedReplica(c.cluster.binding.Load())
+	if hosted == nil || c.triedHosted.Load() == hosted.Lifetime || !hosted.IsVoter() {
+		return false
+	}
+	if c.triedHosted.Store(hosted.Lifetime); link.IsPipe(outboxOf(stream).Stream) {
+		return false
+	}
+	return c.switchReplica(stream, hosted.DialMain, c.Manager.ElectionTimeout, "moving to this instance's own replica", func() bool { return true })
 }

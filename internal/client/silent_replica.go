@@ -43,5 +43,5 @@ func (c *Client) maybeLeaveSilentReplica(stream link.Stream, d *silenceDetector,
 	c.mu.Unlock()
 	expected = max(expected, m.ElectionTimeout/2) + 2*m.CongestedRoundTrip() + c.scheduling.Slack(ackWakeups)
 	return silence > expected && c.slowSwitch.due(m.Uptime(), m.ElectionTimeout) &&
-		c.switchReplica(stream, min(silence/2, timeLeft()), "the replica does not answer: trying the next", func() bool { return !d.received.Load() })
+		c.switchReplica(stream, c.cluster.dialer.Dial, min(silence/2, timeLeft()), "the replica does not answer: trying the next", func() bool { return !d.received.Load() })
 }

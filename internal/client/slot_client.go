@@ -194,7 +194,7 @@ func (c *SlotClient) prepare(l establishedLink) establishedLink {
 
 // serve implements clientHooks. Where possible it handles frames in the goroutine that delivers them, which saves a
 // goroutine switch.
-func (c *SlotClient) serve(stream link.Stream, _ <-chan struct{}, ended func(error)) {
+func (c *SlotClient) serve(stream link.Stream, ended func(error)) {
 	consumer := ownerConsumer{client: c, ended: ended}
 	consumer.link, _ = stream.(*slotLink)
 	c.cfg.Timer.advance(c, c.Manager.ElectionTimeout/4) // a new link has a shorter timeout

@@ -16,7 +16,8 @@ import (
 // A SlotTimer is the one timer of a node's slot clients. It sends their renewals together, in one frame for each connection,
 // and closes the links that have timed out.
 type SlotTimer struct {
-	env *proc.Env
+	env    *proc.Env
+	origin time.Duration // the wall clock at uptime 0, since the Unix epoch
 
 	mu    sync.Mutex // a leaf lock
 	polls []scheduledPoll
@@ -30,7 +31,18 @@ type scheduledPoll struct {
 }
 
 // NewSlotTimer returns the timer for the node that has the given environment.
-func NewSlotTimer(env *proc.Env) *SlotTimer { return &SlotTimer{env: env} }
+func NewSlotTimer(env *proc.Env) *SlotTimer {
+	return &SlotTimer{env: env, origin: time.Duration(env.Clock.Now().UnixNano()) - env.Uptime()}
+}
+
+// coalesce returns now+delay, and rounds a long delay to a grid on the wall clock. A replica then wakes once for the renewals
+// of several clients, and a wakeup costs more than a renewal.
+func (t *SlotTimer) coalesce(now, delay time.Duration) time.Duration {
+	if delay < t.env.ElectionTimeout/2 {
+		return now + delay
+	}
+	return (t.origin + now + delay).Round(t.env.ElectionTimeout/20) - t.origin
+}
 
 func (t *SlotTimer) indexLocked(c *SlotClient) int {
 	return slices.IndexFunc(t.polls, func(p scheduledPoll) bool { return p.client == c })
@@ -40,7 +52,7 @@ func (t *SlotTimer) indexLocked(c *SlotClient) int {
 func (t *SlotTimer) schedule(c *SlotClient, delay time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	poll := scheduledPoll{c, t.env.Uptime() + delay}
+	poll := scheduledPoll{c, t.coalesce(t.env.Uptime(), delay)}
 	if i := t.indexLocked(c); i >= 0 {
 		t.polls[i] = poll
 	} else {

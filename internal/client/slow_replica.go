@@ -46,14 +46,14 @@ func (s *slowReplicaSwitch) due(now, election time.Duration) bool {
 func (c *Client) maybeLeaveSlowReplica(stream link.Stream) bool {
 	m, s := c.Manager, &c.slowSwitch
 	return s.slow.Load() && c.router.addressCount() >= 2 && s.due(m.Uptime(), m.ElectionTimeout) &&
-		c.switchReplica(stream, m.ElectionTimeout/4, "the replica is much slower than another: trying the next", func() bool { return true })
+		c.switchReplica(stream, c.cluster.dialer.Dial, m.ElectionTimeout/4, "the replica is much slower than another: trying the next", func() bool { return true })
 }
 
-// switchReplica dials the next address, and closes the link in its favor if isNeeded still holds. It reports whether it did.
-func (c *Client) switchReplica(stream link.Stream, dialTimeout time.Duration, message string, isNeeded func() bool) bool {
+// switchReplica dials another connection, and closes the link in its favor if isNeeded still holds. It reports whether it did.
+func (c *Client) switchReplica(stream link.Stream, dial link.Dial, dialTimeout time.Duration, message string, isNeeded func() bool) bool {
 	m, s := c.Manager, &c.slowSwitch
 	ctx, cancel := context.WithTimeout(m.Ctx, dialTimeout)
-	next, err := c.cluster.dialer.Dial(ctx) // each call dials the next address
+	next, err := dial(ctx)
 	cancel()
 	if err != nil {
 		return false

@@ -97,6 +97,17 @@ func (d *linkDialer) dial(ctx context.Context) (link.Stream, error) {
 	}
 }
 
+// DialHosted opens a link to the hosted replica.
+func (in *Instance) DialHosted(ctx context.Context) (link.Stream, error) {
+	in.mu.Lock()
+	f, address := in.following, in.address
+	in.mu.Unlock()
+	if f.cluster == nil {
+		return nil, errAbandoned
+	}
+	return in.openLink(ctx, f.ctx, address, &linkRequest{Address: address, Cluster: f.cluster.ID})
+}
+
 // openLink opens a link to the replica at address, which lasts at most until lifetime ends.
 func (in *Instance) openLink(ctx, lifetime context.Context, address string, request *linkRequest) (link.Stream, error) {
 	if address == request.Address {

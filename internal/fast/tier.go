@@ -57,6 +57,7 @@ func NewTier(m *session.Manager, strict protocol.Reader, route func(slot int) cl
 	t := &Tier{Reader: strict, strictManager: m, route: route, timer: client.NewSlotTimer(m.Env),
 		replicaIncarnation: func() (sessions.ID, bool) { return sessions.ID{}, false }}
 	t.shutdownCtx, t.signalShutdown = context.WithCancel(m.Ctx)
+	m.OnStop(t.failClients)
 	return t
 }
 
@@ -252,49 +253,58 @@ func (t *Tier) finishOpen(slot int, pending *pendingOpen, c *client.SlotClient, 
 		t.stats.register(c, m)
 	}
 	t.mu.Lock()
-	if err == nil && t.shutdownCtx.Err() == nil { // otherwise the shutdown would not release this client's locks, so it must not be used
+	isUsable := err == nil && t.shutdownCtx.Err() == nil // otherwise the shutdown would not release this client's locks
+	if isUsable {
 		t.slotClients[slot].Store(c)
 	}
 	t.pendingOpens[slot] = nil
 	t.mu.Unlock()
 	close(pending.done)
 	if err == nil {
-		t.closeWhenUnused(slot, c)
+		if t.closeWhenUnused(slot, c); !isUsable {
+			c.Manager.Fail(errs.ErrClosed)
+		}
 	}
 }
 
-// closeWhenUnused arranges for a slot's client to be closed when it is idle, it fails, or the node stops. No goroutine
-// waits meanwhile. The caller must be one of the node's goroutines.
+// closeWhenUnused arranges for a slot's client to be closed when it is idle or fails. No goroutine waits meanwhile. The caller
+// must be one of the node's goroutines.
 func (t *Tier) closeWhenUnused(slot int, c *client.SlotClient) {
 	m := t.strictManager
-	ctx, cancel := context.WithCancel(c.Manager.Ctx)
-	stopWatchingNode := context.AfterFunc(m.Ctx, cancel)
 	// Retire the client once its count of requests and queries has not changed for a whole idle period.
 	var timer atomic.Pointer[clock.Timer]
 	var checkLater func(lastCount uint64)
 	checkLater = func(lastCount uint64) {
 		timer.Store(m.Clock.AfterFunc(limits.SlotIdleElectionTimeouts*m.ElectionTimeout, func() {
-			if count := c.ActivityCount(); ctx.Err() != nil || count == lastCount && c.Retire() {
-				cancel()
-			} else {
+			switch count := c.ActivityCount(); {
+			case c.Manager.Err() != nil:
+			case count == lastCount && c.Retire():
+				t.slotClients[slot].CompareAndSwap(c, nil)
+				_ = c.Shutdown(m.Ctx)
+			default:
 				checkLater(count)
 			}
 		}))
 	}
 	checkLater(0)
+
 	m.Goroutines.Add(1)
-	context.AfterFunc(ctx, func() {
+	c.Manager.OnStop(func() {
 		defer m.Goroutines.Done()
 		defer t.stats.unregister(c)
-		stopWatchingNode()
-		timer.Load().Stop()
-		if err := m.Err(); err != nil {
-			c.Manager.Fail(err)
-		} else {
+		if timer.Load().Stop(); m.Err() == nil {
 			t.slotClients[slot].CompareAndSwap(c, nil)
 		}
-		_ = c.Shutdown(m.Ctx)
+		_ = c.Manager.Close()
 	})
+}
+
+// failClients stops all slot clients, because the node has stopped.
+func (t *Tier) failClients() {
+	t.startShutdown() // no client is added after this
+	for c := range t.activeClients {
+		c.Manager.Fail(t.strictManager.Err())
+	}
 }
 
 // ExpireSessions expires every session in the fast tier. A remote client calls it when it switches to another cluster.

@@ -49,6 +49,12 @@ func (h *hostedReplica) Serve(ctx context.Context, caller *link.Caller, s link.S
 	return h.Server.Serve(ctx, caller, s)
 }
 
+func (h *hostedReplica) isVoter() bool {
+	state := h.RaftState()
+	_, votes := state.Voters[h.local.ReplicaID()]
+	return votes && state.Quorum
+}
+
 // routeThroughHosted returns the instance's replica as a route to the slots, or nil unless it serves the given cluster.
 func routeThroughHosted(d *discovery.Instance, cluster protocol.ClusterRef) *client.HostedReplica {
 	h, _ := d.Hosted().(*hostedReplica)
@@ -56,5 +62,5 @@ func routeThroughHosted(d *discovery.Instance, cluster protocol.ClusterRef) *cli
 		cluster.ID == "" || cluster.ID != protocol.FormatID(h.local.ClusterIdentity().ID) {
 		return nil
 	}
-	return &client.HostedReplica{Dial: h.fast.Dial, Lifetime: h.links, MayServe: d.MayServe}
+	return &client.HostedReplica{DialMain: d.DialHosted, DialSlot: h.fast.Dial, IsVoter: h.isVoter, Lifetime: h.links, MayServe: d.MayServe}
 }

@@ -32,7 +32,7 @@ type Group struct {
 
 	// Manager.Mu guards the fields below. It is acquired after the state machine's lock.
 	leader, term           uint64
-	attemptCtx             context.Context // bounds the current attempts to propose; canceled when the leader or connection changes
+	attemptCtx             context.Context // bounds the current attempts to propose, if any; canceled when the leader or connection changes
 	cancelAttempts         context.CancelFunc
 	calls                  callTable
 	proposer               proposer
@@ -50,15 +50,13 @@ func newGroup(m *Manager, index int) *Group {
 	g := &Group{
 		manager:    m,
 		Index:      index,
-		Machine:    machine.New(m.MaxLevel),
+		Machine:    m.newMachine(m.MaxLevel),
 		registered: make(chan struct{}),
 		ready:      make(chan struct{}),
 		sessions:   make(map[uint64]*groupSession),
 	}
 	g.proposer.init(g.maybeStartSenderLocked, g.isAbandonedLocked)
 	g.proposer.onAck = g.batchAckedLocked
-	g.renewals.nextAck = make(chan struct{})
-	g.attemptCtx, g.cancelAttempts = context.WithCancel(m.Ctx)
 	return g
 }
 
@@ -161,6 +159,9 @@ func (g *Group) Barrier(ctx context.Context) error { return g.manager.backend.Ba
 func (g *Group) attemptContext() context.Context {
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
+	if g.attemptCtx == nil {
+		g.attemptCtx, g.cancelAttempts = context.WithCancel(g.manager.Ctx)
+	}
 	return g.attemptCtx
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/session/admission"
 	"github.com/quorumlock/quorumlock/internal/session/quota"
+	"github.com/quorumlock/quorumlock/internal/state/machine"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -39,7 +40,6 @@ type Manager struct {
 	defaultSession atomic.Pointer[Session]                // used by calls that name no session
 	statsEnabled   atomic.Bool                            // stats is not nil
 	cache          lockCache                              // locks that this process keeps for its next caller (Linger); Env.Mu guards changes
-	wakePool       sync.Pool                              // see newWakeChan; per manager, since channels cannot cross synctest bubbles
 	warnedTicks    sync.Map                               // by job name, the tick (scheduled run) that warnIfTickAhead last logged
 	lastContact    atomic.Int64                           // when all groups were last seen to have a quorum, by Env.Uptime
 	outage         atomic.Pointer[locktype.NoQuorumError] // the current loss of quorum, or nil
@@ -80,6 +80,8 @@ type Config struct {
 type roleConfig struct {
 	leasePolicy leasePolicy
 	sending     sendConfig
+	newMachine  func(maxLevel byte) *machine.Machine
+	wakePool    *sync.Pool // see newWakeChan; per node, since channels cannot cross synctest bubbles
 
 	admissionGate  *admission.Gate                    // admission control for the whole node
 	admissionLane  int                                // this manager's lane (queue) in the gate
@@ -97,7 +99,7 @@ type roleConfig struct {
 // New returns the session manager of a process that has a copy of the log. It sends nothing before Start is called.
 func New(e *proc.Env, cfg Config, b Backend) *Manager {
 	return newManager(e, cfg, b, roleConfig{
-		leasePolicy: ttlLease{},
+		leasePolicy: ttlLease{}, newMachine: machine.New, wakePool: new(sync.Pool),
 		sending: sendConfig{
 			maxInFlight: limits.MaxInflightBatches, senderPoolSize: limits.MaxInflightBatches, mayBundle: cfg.Replicated,
 			batchBackoff: backoff.Default(), nonBatchBackoff: backoff.Default(),

@@ -2,6 +2,7 @@ package session
 
 import (
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
@@ -10,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/session/admission"
+	"github.com/quorumlock/quorumlock/internal/state/machine"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
@@ -55,7 +57,7 @@ func NewRemote(e *proc.Env, cfg Config, processTTL time.Duration, resumable bool
 	// one for each slot (a shard of the in-memory fast tier).
 	gate := admission.New(e, shard.Slots)
 	return newRemote(e, cfg, l, roleConfig{
-		leasePolicy: ttlLease{},
+		leasePolicy: ttlLease{}, wakePool: new(sync.Pool),
 		sending: sendConfig{
 			maxInFlight: limits.MaxInflightBatches, senderPoolSize: limits.MaxInflightBatches, keepOrder: true,
 			maxInlineCommands: maxInlineCommands, push: l.Push, batchBackoff: linkBackoff(e), nonBatchBackoff: linkBackoff(e),
@@ -72,6 +74,7 @@ func linkBackoff(e *proc.Env) backoff.Exponential {
 }
 
 func newRemote(e *proc.Env, cfg Config, l Link, role roleConfig) *RemoteManager {
+	role.newMachine = machine.NewForClient
 	m := &RemoteManager{Manager: newManager(e, cfg, l, role)}
 	for _, g := range m.groups {
 		rg := &remoteGroup{Group: g, remoteManager: m}

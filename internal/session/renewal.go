@@ -18,7 +18,7 @@ type renewalTracker struct {
 	sent              []renewal     // unacknowledged renewals, oldest first; at most maxUnackedRenewals
 	acked             uint64        // number of the last renewal acknowledged
 	lastAckedSendTime time.Duration // send time of the last acknowledged renewal
-	nextAck           chan struct{} // closed and replaced at each acknowledgement
+	nextAck           chan struct{} // closed at the next acknowledgement; nil unless that is awaited
 
 	// A renewal that was sent before this time does not extend the local leases. Extending them loops over all
 	// sessions, so it must not happen too often.
@@ -51,8 +51,10 @@ func (t *renewalTracker) ack(number uint64) bool {
 	}
 	t.acked, t.lastAckedSendTime = number, t.sent[i].at
 	t.sent = slices.Delete(t.sent, 0, i+1)
-	close(t.nextAck)
-	t.nextAck = make(chan struct{})
+	if t.nextAck != nil {
+		close(t.nextAck)
+		t.nextAck = nil
+	}
 	return true
 }
 
@@ -101,6 +103,7 @@ func (m *Manager) nextRenewals() (wait time.Duration, due []*Group) {
 		}
 		switch {
 		case left <= 0:
+			g.renewals.nextAck = make(chan struct{})
 			g.pendingRenewal = g.renewals.nextAck
 			due = append(due, g)
 		case wait < 0 || left < wait:

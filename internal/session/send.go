@@ -140,8 +140,10 @@ func (g *Group) retransmitInlineLocked() {
 // resendLocked retransmits everything that is in flight, without delay. Canceling the current attempts makes each
 // sender retry.
 func (g *Group) resendLocked() {
-	g.cancelAttempts()
-	g.attemptCtx, g.cancelAttempts = context.WithCancel(g.manager.Ctx)
+	if g.attemptCtx != nil {
+		g.cancelAttempts()
+		g.attemptCtx = nil
+	}
 	g.retransmitInlineLocked()
 }
 

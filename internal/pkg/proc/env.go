@@ -35,6 +35,7 @@ type Env struct {
 	// docs/ARCHITECTURE.md gives the full lock order.
 	Mu      sync.Mutex
 	stopErr error // why the node has stopped; nil while it runs
+	onStop  []func()
 }
 
 // New returns the environment for a node that is being opened.
@@ -69,7 +70,22 @@ func (e *Env) StopLocked(err error) bool {
 	}
 	e.stopErr = err
 	e.cancel()
+	for _, f := range e.onStop {
+		go f()
+	}
 	return true
+}
+
+// OnStop runs f in a goroutine once the node has stopped. Unlike context.AfterFunc it cannot be undone, and takes far less
+// memory.
+func (e *Env) OnStop(f func()) {
+	e.Mu.Lock()
+	defer e.Mu.Unlock()
+	if e.stopErr != nil {
+		go f()
+		return
+	}
+	e.onStop = append(e.onStop, f)
 }
 
 // Finish completes the shutdown of a stopped node: it waits for the node's goroutines and then calls release. Only the

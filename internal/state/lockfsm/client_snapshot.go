@@ -170,6 +170,3 @@ func NewAtLevel(maxLevel, level byte) *FSM {
 	f.level = level
 	return f
 }
-
-// SetClientLevel sets the feature level of a client's state machine, which applies no entries.
-func (f *FSM) SetClientLevel(level byte) { f.level = min(level, f.maxLevel) }

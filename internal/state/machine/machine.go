@@ -1,7 +1,6 @@
 package machine
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -37,8 +36,10 @@ type Machine struct {
 var _ raft.StateMachine = (*Machine)(nil)
 
 // New returns an empty Machine that supports feature levels (versions of the log and snapshot format) up to maxLevel.
-func New(maxLevel byte) *Machine {
-	return &Machine{fsm: lockfsm.New(maxLevel), onEffects: func([]lockfsm.Effect) {}, onRestore: func() {}}
+func New(maxLevel byte) *Machine { return newMachine(lockfsm.New(maxLevel)) }
+
+func newMachine(fsm *lockfsm.FSM) *Machine {
+	return &Machine{fsm: fsm, onEffects: func([]lockfsm.Effect) {}, onRestore: func() {}}
 }
 
 // OnApply registers f to receive the effects of each entry. Call it before the first entry is applied.
@@ -184,30 +185,6 @@ func (m *Machine) Restore(index uint64, r io.Reader, stop <-chan struct{}) error
 	m.fsm, m.applied, m.saved, m.holderCache = fsm, index, time.Now(), holderLists{}
 	m.onRestore()
 	return nil
-}
-
-// InstallClientSnapshot temporarily installs a client snapshot (the part of a replica's state that concerns this
-// process, which has no replica) and calls the OnRestore callback, which reconciles in-flight calls with it. Only the
-// feature level is kept afterwards, because a client has no state of its own.
-func (m *Machine) InstallClientSnapshot(snapshot []byte) error {
-	_, maxLevel := m.fsm.HaltLevelAndMaxLevel()
-	fsm, err := lockfsm.RestoreClientSnapshot(bytes.NewReader(snapshot), maxLevel)
-	if err != nil {
-		return err
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.fsm = fsm
-	m.onRestore()
-	m.fsm = lockfsm.NewAtLevel(maxLevel, fsm.View().FeatureLevel())
-	return nil
-}
-
-// SetClientLevel sets the feature level of a client's machine, in place of a snapshot that would be empty.
-func (m *Machine) SetClientLevel(level byte) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.fsm.SetClientLevel(level)
 }
 
 // Halted returns the reason why the state machine stopped permanently, or nil.
