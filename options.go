@@ -446,7 +446,7 @@ func (o *Options) replicaConfig() replica.Config {
 		Level:           o.overrides.MaxLevel, // feature level
 		SnapshotEntries: o.overrides.SnapshotEntries,
 		SchedulingSlack: o.scheduling.Slack, // extends timeouts while goroutines wait long for a CPU
-		IsPaced:         wire.IsBundle,      // selects the entries that the leader may delay for batching: those with many clients' commands
+		IsPaced:         wire.IsBundleOfMany,
 		Certificates:    o.certificates,
 		Restore:         o.Restore,
 		Platform:        o.overrides.Platform,
