@@ -229,7 +229,7 @@ func (c *Client) serve(stream link.Stream, ended func(error)) {
 	c.Manager.Goroutines.Go(func() { c.monitorLink(stream, silence, done) })
 	c.Manager.Goroutines.Go(func() {
 		err := receiveLoop(stream, func(frame []byte) error {
-			silence.received.Store(true)
+			silence.onFrame(frame)
 			return c.handleFrame(frame)
 		})
 		if c.slowSwitch.slow.Store(false); c.mainConn != nil {

@@ -22,7 +22,7 @@ func TestHostedRouteDeliversNothingAfterAPause(t *testing.T) {
 			withPeerTap(t, func(t *testing.T, l *simtest.Links, _ *peerTap, order []uint64) {
 				var paused atomic.Bool
 				parts, name := probe.Parts(l.Node(order[rank])), simtest.NameInSlot(0, 0)
-				hosted := &client.HostedReplica{Dial: parts.SlotOwner.Dial, Lifetime: t.Context(), MayServe: func() bool { return !paused.Load() }}
+				hosted := &client.HostedReplica{IsVoter: func() bool { return false }, DialSlot: parts.SlotOwner.Dial, Lifetime: t.Context(), MayServe: func() bool { return !paused.Load() }}
 				c := client.NewInstanceClient(client.Config{Process: parts.Manager.Config}, 1, link.Route{Dial: l.Dial},
 					func(protocol.ClusterRef) *client.HostedReplica { return hosted })
 				tier := fast.NewTier(c.Manager.Manager, c, c.SlotRoute)

@@ -173,3 +173,43 @@ func TestBurstOfValidatesSucceeds(t *testing.T) {
 		})
 	}
 }
+
+func TestAuthorizedReadsHaveFlowControl(t *testing.T) {
+	for rank := range 2 {
+		t.Run(fmt.Sprint(rank), func(t *testing.T) {
+			withPeerTap(t, func(t *testing.T, l *simtest.Links, _ *peerTap, order []uint64) {
+				l.Caller.Authorize = denyAcquires
+				name := simtest.NameInSlot(0, 0)
+				for range 200 {
+					simtest.Acquired(t, l.Node(order[0]), name, quorumlock.Shared())
+				}
+				var got atomic.Int64
+				c := simtest.WatchClient(t, l, rewriting(func(f []byte) []byte { got.Add(int64(len(f))); return f }), order[rank])
+				defer c.Close()
+				simtest.Acquired(t, c.Node, name, quorumlock.Shared())
+				c.Way.SetFaults(simtest.Slow(100 * time.Millisecond))
+				got.Store(0)
+				go func() { _, _ = c.Describe(t.Context(), name) }()
+				simtest.Elapse(150 * time.Millisecond)
+				require.Less(t, int(got.Load()), 8<<10, "bytes before the first acknowledgment")
+			})
+		})
+	}
+}
+
+func TestResponseWindowAdaptsToALongerPath(t *testing.T) {
+	withPeerTap(t, func(t *testing.T, l *simtest.Links, _ *peerTap, _ []uint64) {
+		for range 1000 {
+			simtest.Acquired(t, l.Node(1), "big", quorumlock.Shared())
+		}
+		c := simtest.WatchClient(t, l, nil, 1)
+		defer c.Close()
+		for _, trip := range []time.Duration{1, 100, 100} {
+			c.Way.SetFaults(simtest.Slow(trip * time.Millisecond))
+			began := time.Now()
+			_, err := c.Describe(simtest.Soon(t), "big")
+			require.NoError(t, err)
+			require.LessOrEqual(t, time.Since(began), time.Second)
+		}
+	})
+}

@@ -132,3 +132,22 @@ func TestQuietClientOutlivesARelayThatCannotReachTheOwner(t *testing.T) {
 		})
 	}
 }
+
+func TestRelaysRejectionPrecedesTheNoticesOfItsBatch(t *testing.T) {
+	for rank := range 2 {
+		t.Run(fmt.Sprint(rank), func(t *testing.T) {
+			withPeerTap(t, func(t *testing.T, l *simtest.Links, _ *peerTap, order []uint64) {
+				l.Caller.Quotas = []quorumlock.Quota{{Prefix: "fast/", Holds: 1}}
+				c := simtest.WatchClient(t, l, nil, order[rank])
+				defer c.Close()
+				simtest.Acquired(t, c.Node, simtest.NameInSlot(0, 0))
+				c.ToSlots.Store(0)
+				for range 20 {
+					_, err := c.TryAcquire(simtest.Soon(t), simtest.NameInSlot(0, 1))
+					require.ErrorIs(t, err, quorumlock.ErrQuota)
+				}
+				require.Equal(t, 20, int(c.ToSlots.Load()))
+			})
+		})
+	}
+}

@@ -5,14 +5,22 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
 // A silenceDetector pings the replica of a main link while a caller waits and nothing arrives. Renewals alone would reveal
 // a frozen replica only after half of the TTL.
 type silenceDetector struct {
-	conn     *muxConn      // nil if the replica is too old to answer pings
-	received atomic.Bool   // a frame has arrived since the last poll
-	pingedAt time.Duration // the uptime at which the unanswered ping was sent, or 0
+	conn      *muxConn      // nil if the replica is too old to answer pings
+	received  atomic.Bool   // a frame has arrived since the last poll
+	snapshots atomic.Int64  // number of snapshots received
+	pingedAt  time.Duration // the uptime at which the unanswered ping was sent, or 0
+}
+
+func (d *silenceDetector) onFrame(frame []byte) {
+	if d.received.Store(true); len(frame) > 0 && frame[0] == protocol.FrameSnapshot {
+		d.snapshots.Add(1)
+	}
 }
 
 // poll returns for how long a ping has been unanswered.
@@ -34,7 +42,16 @@ func (d *silenceDetector) poll(now time.Duration, isAwaited func() bool) time.Du
 // until the link's renewals time out.
 func (c *Client) maybeLeaveSilentReplica(stream link.Stream, d *silenceDetector, timeLeft func() time.Duration) bool {
 	m := c.Manager
-	silence := d.poll(m.Uptime(), func() bool { return m.AwaitsServer() || c.hasQueries() })
+	silence := d.poll(m.Uptime(), func() bool {
+		// A large frame in transit looks like silence: a snapshot, or a response without flow control.
+		if d.snapshots.Load() < int64(len(m.Groups())) {
+			return false
+		}
+		if c.hasQueries() {
+			return d.conn.revision >= 1
+		}
+		return m.AwaitsServer()
+	})
 	if silence == 0 {
 		return false
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
@@ -184,4 +186,29 @@ func TestFrozenOwnerCostsNoLockInOtherSlots(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSlowSnapshotIsNoSilence(t *testing.T) {
+	withPeerTap(t, func(t *testing.T, l *simtest.Links, _ *peerTap, _ []uint64) {
+		var slow atomic.Bool
+		var dials atomic.Int32
+		c, err := simtest.OpenClient(t.Context(), quorumlock.Options{SessionTTL: time.Minute}, rewriting(func(f []byte) []byte {
+			if f[0] == protocol.FrameWelcome {
+				dials.Add(1)
+			}
+			if f[0] == protocol.FrameSnapshot && slow.Load() {
+				<-time.After(5 * time.Second) // a large frame on a slow path
+			}
+			return f
+		})(l.Dial))
+		require.NoError(t, err)
+		defer c.Close()
+		h := simtest.Acquired(t, c, "held")
+		slow.Store(true)
+		l.Way.Cut()
+		_, err = c.Acquire(t.Context(), "next")
+		require.NoError(t, err)
+		require.NoError(t, h.Err())
+		require.EqualValues(t, 2, dials.Load())
+	})
 }

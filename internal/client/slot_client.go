@@ -221,7 +221,8 @@ func (c ownerConsumer) Handle(frame []byte) error {
 	if err := c.link.check(); err != nil {
 		return err
 	}
-	if c.link != nil && !c.link.checked {
+	// A relay may reject a request before the owner has answered.
+	if c.link != nil && !c.link.checked && (len(frame) == 0 || frame[0] != protocol.FrameRejection && frame[0] != protocol.FrameResponse) {
 		err := c.client.handleOpened(c.link, frame)
 		c.link.checked = err == nil
 		return err

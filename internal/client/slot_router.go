@@ -141,6 +141,7 @@ func (sr *slotRouter) chooseForOpen(slot int) *muxConn {
 	defer sr.mu.Unlock()
 	r := &sr.routes[slot]
 	if usable := sr.usableLocked(r.owner); len(usable) > 0 && usable[0].revision >= 1 && usable[0] != r.timedOutConn {
+		r.attempts++
 		return usable[0]
 	}
 	return nil

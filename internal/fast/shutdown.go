@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 )
 
@@ -73,7 +74,7 @@ func (t *Tier) closeClient(ctx context.Context, slot int) error {
 	defer c.Manager.Close()
 	released := func() bool {
 		holds, waits := c.Manager.InUse()
-		return holds+waits == 0
+		return holds+waits == 0 || c.Manager.ID() == protocol.ProvisionalID // no owner has answered, so no caller has a lock
 	}
 	// The callback returns true to stop waiting for the owner's confirmation: nothing is left to release, or the locks
 	// are lost anyway.

@@ -9,7 +9,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/machine"
 	"github.com/quorumlock/quorumlock/locktype"
 )
@@ -165,7 +164,7 @@ func (cc *clientConn) read(ctx context.Context, q protocol.Query) (any, error) {
 
 // describeHold returns the response to a QueryLock for one hold.
 func (s *Server) describeHold(ctx context.Context, name string, hold protocol.HoldRef) (found protocol.Holders, err error) {
-	held, err := s.local.Holds(ctx, session.RequestRef{Session: hold.Session, Name: name, Seq: hold.Seq})
+	held, err := s.local.IsHeldBy(ctx, name, hold.Session, hold.Seq)
 	if held {
 		found.Holders = []protocol.HoldRef{hold}
 	}

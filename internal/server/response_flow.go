@@ -73,7 +73,7 @@ func (f *responseFlow) ack(now time.Duration) bool {
 	f.minRoundTrip = min(f.minRoundTrip, roundTrip)
 	switch isDelayed := roundTrip-f.minRoundTrip > f.target; {
 	case isDelayed && f.inFlight <= 2*minResponseWindow:
-		f.minRoundTrip += (roundTrip - f.minRoundTrip) / 32 // so little data causes no delay: the path may be longer now
+		f.minRoundTrip += (roundTrip - f.minRoundTrip) / 4 // so little data causes no delay: the path may be longer now
 		fallthrough
 	case isDelayed:
 		f.window = max(f.window-r.bytes/2, minResponseWindow)

@@ -33,7 +33,8 @@ func newReadState(cc *clientConn) *readState {
 	for i := range r.enqueuing {
 		r.enqueuing[i] = semaphore.NewWeighted(1)
 	}
-	if cc.hello.Revision >= 1 && !link.IsPipe(cc.stream) {
+	isLocal := link.IsPipe(cc.stream) && (cc.caller.Replica || cc.caller.Instance) // any other pipe leads to a relay
+	if cc.hello.Revision >= 1 && !isLocal {
 		r.flow = newResponseFlow(cc.srv.ElectionTimeout / 20)
 	}
 	return r

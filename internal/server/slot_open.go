@@ -8,10 +8,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 )
 
-// maxOpenAge is the age in election timeouts at which a SlotOpen is refused. It is less than the shortest lease, so a
-// client that has since returned with a handshake is still known. A wrong clock only costs that handshake.
-const maxOpenAge = 3
-
 // open is the counterpart of handshake for a SlotOpen.
 func (sl *Slot) open(cc *clientConn, o *protocol.SlotOpen) (err error) {
 	g := sl.groups[slotGroup]
@@ -43,6 +39,8 @@ func (sl *Slot) open(cc *clientConn, o *protocol.SlotOpen) (err error) {
 	return err
 }
 
+// isStale reports whether an open is more than an election timeout old. Its batch would leave little of the first lease, and a
+// much older one may be from a client that has come and gone. A wrong clock only costs a handshake.
 func (sl *Slot) isStale(o *protocol.SlotOpen) bool {
-	return sl.Clock.Now().Sub(time.UnixMilli(o.SentAt)).Abs() > maxOpenAge*sl.ElectionTimeout
+	return sl.Clock.Now().Sub(time.UnixMilli(o.SentAt)).Abs() > sl.ElectionTimeout
 }

@@ -187,12 +187,13 @@ const minRelayDelay = time.Millisecond
 // forward sends a frame to the client without blocking.
 func (r fromOwner) forward(frame []byte) {
 	cc := r.conn
-	if !protocol.IsRenewalAck(frame) { // which must not keep an idle relay measuring
+	isAck := protocol.IsRenewalAck(frame)
+	if !isAck { // renewals must not keep an idle relay measuring
 		if delay := cc.srv.Scheduling.QueueingDelay(); delay >= minRelayDelay {
 			frame = protocol.AddQueueingDelay(frame, delay)
 		}
 	}
-	if r.usedOutbox {
+	if r.usedOutbox || r.filtered && !isAck { // a rejection must precede the notices of its batch
 		cc.srv.Mu.Lock()
 		r.usedOutbox = cc.writing || cc.ctx.Err() != nil // a canceled outbox drops frames, and none may follow those
 		cc.srv.Mu.Unlock()

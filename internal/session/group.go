@@ -37,6 +37,7 @@ type Group struct {
 	calls                  callTable
 	proposer               proposer
 	sessions               map[uint64]*groupSession // this process's sessions, by sequence number
+	lastBatchSize          int                      // number of commands in the latest batch
 	senders                int                      // number of sender goroutines assigned to the group
 	window                 pipeline.Window          // admits further batches on a long path
 	bundles                bool                     // batches are retransmitted in bundles; see encodeAttempt

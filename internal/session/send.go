@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"runtime"
 	"slices"
 	"time"
 
@@ -76,7 +77,8 @@ func (g *Group) maybeStartSenderLocked() {
 // must pass the result to sendInline after it has released Manager.Mu.
 func (g *Group) prepareSendLocked() (e wire.Entry) {
 	m, p := g.manager, &g.proposer
-	if len(p.inFlight) == 0 && p.queuedCalls()+p.queuedAcquires()+len(p.urgent) <= m.sending.maxInlineCommands && g.canSendLocked() {
+	expected := max(p.queuedCalls()+p.queuedAcquires()+len(p.urgent), g.lastBatchSize) // its callers are likely to return
+	if len(p.inFlight) == 0 && expected <= m.sending.maxInlineCommands && g.canSendLocked() {
 		if b := p.next(); b != nil {
 			g.recordBatchLocked(b)
 			g.inline.batch, e = b, g.entryLocked(b)
@@ -171,6 +173,9 @@ func (m *Manager) sendLoop(g *Group) {
 				return
 			}
 		}
+		if m.sending.keepOrder && m.Scheduling.Slack(1 /* wakeup */) == 0 {
+			runtime.Gosched() // the notices that woke this sender woke callers too, whose next commands should share the batch
+		}
 		switch b, stay := g.nextBatch(); {
 		case b != nil:
 			g.samplePath(b.createdAt)
@@ -211,7 +216,7 @@ func (g *Group) nextBatch() (b *batch, stay bool) {
 // recordBatchLocked records which session openings and calls a new batch carries.
 func (g *Group) recordBatchLocked(b *batch) {
 	m := g.manager
-	b.incarnation, b.createdAt = m.self, m.Uptime()
+	b.incarnation, b.createdAt, g.lastBatchSize = m.self, m.Uptime(), len(b.commands)
 	m.stats.recordBatch(b)
 	for i := range b.numNonAcquires { // the acquires come last
 		switch c := &b.commands[i]; {

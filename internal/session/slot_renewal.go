@@ -77,7 +77,8 @@ func (m *SlotManager) Poll(early bool) (p Poll) {
 		p.Renewal = wire.Entry{Replica: m.self.Replica, Epoch: m.self.Epoch, Renewal: m.renewal.number, At: m.Clock.Now().UnixMilli()}
 		// The acknowledgment must still arrive before the sessions are in jeopardy.
 		untilJeopardy := g.renewals.lastAckedSendTime + m.lease.slotLeaseLeft/2 - now
-		p.Deferrable = !p.Waiting && m.renewal.roundTrip+2*protocol.SlotRenewalDelay(m.ElectionTimeout) < untilJeopardy
+		p.Deferrable = !p.Waiting && m.Scheduling.Slack(1 /* wakeup */) == 0 &&
+			m.renewal.roundTrip+2*protocol.SlotRenewalDelay(m.ElectionTimeout) < untilJeopardy
 		left += interval // the link times out then
 	}
 	m.pollAfterLocked(min(left, interval))

@@ -49,12 +49,17 @@ func (ls *State) ReconnectedSince(time.Duration) bool { return false }
 // Holds reports, with a linearizable read, whether a claim (lock request) holds its lock. The sequence number
 // identifies the request, since it is never reused.
 func (ls *State) Holds(ctx context.Context, c session.RequestRef) (held bool, err error) {
-	g := ls.GroupOf(c.Name)
+	return ls.IsHeldBy(ctx, c.Name, c.Session, c.Seq)
+}
+
+// IsHeldBy is Holds for the request of any session.
+func (ls *State) IsHeldBy(ctx context.Context, name string, holder sessions.ID, seq uint64) (held bool, err error) {
+	g := ls.GroupOf(name)
 	if err := g.Barrier(ctx); err != nil {
 		return false, err
 	}
 	g.Machine.View(func(state lockfsm.View) {
-		claim := state.Claim(c.Session, c.Name, c.Seq)
+		claim := state.Claim(holder, name, seq)
 		held = claim != nil && claim.Holds()
 	})
 	return held, nil

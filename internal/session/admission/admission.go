@@ -77,7 +77,7 @@ type Sample struct {
 
 // waitsPerBatch bounds how much of a round trip a queueing delay explains: a batch waits for a processor several times, also
 // at replicas that report nothing to this client.
-const waitsPerBatch = 32
+const waitsPerBatch = 8
 
 // Observe records a sample. If its batch was sent during the lane's current turn, that turn ends.
 func (g *Gate) Observe(lane int, s Sample) {
