@@ -36,6 +36,9 @@ func newReadState(cc *clientConn) *readState {
 	isLocal := link.IsPipe(cc.stream) && (cc.caller.Replica || cc.caller.Instance) // any other pipe leads to a relay
 	if cc.hello.Revision >= 1 && !isLocal {
 		r.flow = newResponseFlow(cc.srv.ElectionTimeout / 20)
+		if _, isSlot := cc.srv.backend.(*Slot); isSlot {
+			r.flow.maxBaseline = cc.srv.ElectionTimeout / 5
+		}
 	}
 	return r
 }
