@@ -70,7 +70,8 @@ var (
 	ErrNoQuorum = errs.ErrNoQuorum
 	// ErrBusy is returned at once when the node's send queue is full. Acquires and other calls have separate queues,
 	// and calls whose ctx has ended do not count. A client's acquire also returns ErrBusy if the cluster is so
-	// overloaded that a response before ctx's deadline is unlikely.
+	// overloaded that a response before ctx's deadline is unlikely. A failover or a slower network alone is not an
+	// overload.
 	ErrBusy = errs.ErrBusy
 	// ErrQuota is returned at once when an acquire would exceed one of Options.Quotas. The error is a *QuotaError,
 	// which has the quota and the time to wait before a retry.
