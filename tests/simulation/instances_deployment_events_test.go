@@ -188,8 +188,10 @@ func (c *controller) deployBadVersion(e Event, d dice) {
 	good, old := read(c.world, &c.template), c.podsThat(isGood)
 	age := c.now() - read(c.world, &old[0].started)
 	lifetime := time.Second + d.upTo(min(age/2, pick(d, 3*time.Second, 8*time.Second, 45*time.Second))) // it is never proven
-	defer c.expect(strictLocksAreKept, 0, old...)()
-	defer c.expectWhile([]*kubePod{c.singleton()}, singletonRuns, 0)()
+	endStrict := c.expect(strictLocksAreKept, 0, old...)
+	defer endStrict()
+	endSingleton := c.expectWhile([]*kubePod{c.singleton()}, singletonRuns, 0)
+	defer endSingleton()
 	endRuns := c.expectWhile(old, runsAreClaimed, max(electionTime, quickRestart+resumeTime))
 	defer endRuns()
 	endFast := c.expect(fastLocksAreKept, 0, old...)
@@ -203,12 +205,34 @@ func (c *controller) deployBadVersion(e Event, d dice) {
 			endRuns()
 		}
 		defer c.finish(c.begin(standbyRestarts, "", p.name), 0)
+		killed, votes := read(c.world, &p.life), c.votes(p)
 		c.note(func() { p.killFor = d.upTo(quickRestart) })
+		c.background.Go(func() {
+			if votes && c.isDeletedWhileDown(p, killed) { // it neither returns nor hands over, and the bad pods may be down too
+				c.logf("%s is deleted before its restart", p.name)
+				endStrict()
+				endSingleton()
+				endRuns()
+			}
+		})
 	}
 	pause(c.ctx, e.For-before)
 	c.logf("undo")
 	c.apply(good)
 	c.awaitRollout()
+}
+
+// isDeletedWhileDown waits until a pod whose process is being killed restarts or is deleted.
+func (c *controller) isDeletedWhileDown(p *kubePod, killed *life) bool {
+	for pause(c.ctx, syncPeriod) {
+		switch l := read(c.world, &p.life); {
+		case l == nil && read(c.world, &p.deletedAt) != 0:
+			return true
+		case l != nil && l != killed:
+			return false
+		}
+	}
+	return false
 }
 
 // restart kills the process of a pod, which restarts after gap.
