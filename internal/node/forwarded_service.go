@@ -144,6 +144,9 @@ func (q *serviceRequest) run(ctx context.Context, service link.NumberedHosting) 
 		r.Grant, err = service.AcquireClaim(ctx, q.Session, q.Claim, wait, []session.AcquireOption{func(o *session.AcquireOptions) {
 			*o = session.AcquireOptions{Mode: q.Mode, Permits: q.Permits, Limit: q.Limit, MaxQueue: q.MaxQueue, Delay: q.Delay, Value: q.Value}
 		}})
+		if err == nil { // the caller counts from before the attempts at other voters
+			r.Grant.Lease += session.DiscountDrift(q.Age)
+		}
 	case opRelease:
 		err = service.ReleaseClaim(ctx, q.Session, q.Claim, q.Token)
 	default:

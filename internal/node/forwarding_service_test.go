@@ -2,17 +2,21 @@ package node_test
 
 import (
 	"context"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/sessions"
 )
 
 func with(options ...quorumlock.AcquireOption) []quorumlock.AcquireOption { return options }
@@ -124,4 +128,31 @@ func checkForwardedWaits(t *testing.T, in *testcluster.Node) {
 	}
 	require.NoError(t, hold.Release(ctx))
 	require.NoError(t, <-granted)
+}
+
+func TestLeaseOfARepeatedAcquireCountsFromItsFirstAttempt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, testcluster.Discover(6)).Up()
+		testenv.Eventually(t, "five voters", func() bool { return len(c.Voters()) == 5 })
+		voters := c.Voters()
+		in := c.Except(voters...)[0]
+		ctx, service := testenv.Within(t, time.Minute), link.HostNumbered(in.Node, &link.Caller{MaxClients: 10})
+		id, _, err := service.Open(ctx, "", 0)
+		require.NoError(t, err)
+		serving := voters[slices.IndexFunc(voters, func(n *testcluster.Node) bool { return n.Stats().Hosted == 1 })]
+		blocker := c.Except(in, serving)[0].Hold("x")
+		var faults sync.WaitGroup
+		defer faults.Wait()
+		faults.Go(func() {
+			<-time.After(12 * time.Second)
+			c.Crash(serving)
+			assert.NoError(t, blocker.Release(ctx))
+		})
+		start := time.Now()
+		grant, err := service.Acquire(ctx, id, "x", time.Minute, with())
+		require.NoError(t, err)
+		left := grant.Lease - time.Since(start)
+		require.Positive(t, left)
+		require.LessOrEqual(t, left, sessions.Trust(quorumlock.DefaultSessionTTL))
+	})
 }
