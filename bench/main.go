@@ -138,7 +138,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	flags.Func("rates", "in the jobs service and mix, offer these `numbers` of operations a second, divided by commas", numbersIn(&s.rates, 100, 1_000_000))
 	flags.Func("held", "in the jobs service, mix and hold-many, hold this `number` of locks (default 2000000)", numberIn(&s.held, 1, 10*wantLocks))
 	flags.Func("clients", "in the jobs service, mix, hold, hold-many and cold, run this `number` of clients (default 1200)", numberIn(&s.clients, 4, 10_000))
-	flags.Func("processes", "run the clients in this `number` of processes (default 4)", numberIn(&s.processes, 1, wantClients))
+	flags.Func("processes", "run the clients in this `number` of processes, with as many in each (default 4)", numberIn(&s.processes, 1, wantClients))
 	flags.Func("offer", "offer each rate for this `duration` (default 5s in the job service, 2s in mix); stay idle for it in hold (default 10s), and twice as long in hold-many", positive(&s.offer))
 	switch err := flags.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):

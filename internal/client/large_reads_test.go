@@ -209,7 +209,7 @@ func TestResponseWindowAdaptsToALongerPath(t *testing.T) {
 			began := time.Now()
 			_, err := c.Describe(simtest.Soon(t), "big")
 			require.NoError(t, err)
-			require.LessOrEqual(t, time.Since(began), time.Second)
+			require.LessOrEqual(t, time.Since(began), 2*time.Second, "the smallest window would take ten times as long")
 		}
 	})
 }

@@ -98,7 +98,7 @@ type slotStall struct {
 }
 
 func (s slotStall) Send(frame []byte) error {
-	if protocol.IsStreamsFrame(frame) {
+	if isPing := len(frame) == 4 && frame[2] == 0; /* stream */ protocol.IsStreamsFrame(frame) && !isPing {
 		if s.armed.CompareAndSwap(true, false) {
 			return nil
 		}

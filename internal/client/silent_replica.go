@@ -30,7 +30,11 @@ func (d *silenceDetector) poll(now time.Duration, isAwaited func() bool) time.Du
 		d.pingedAt = 0
 	case d.pingedAt != 0:
 		return now - d.pingedAt
-	case d.conn != nil && isAwaited():
+	case d.conn == nil:
+	case d.conn.AckWait() > 0 && isAwaited(): // a link to a slot has timed out or been opened, which is as good as a ping
+		d.pingedAt = now - d.conn.AckWait()
+		return now - d.pingedAt
+	case isAwaited():
 		d.pingedAt = now
 		d.conn.Ping()
 	}
@@ -50,7 +54,7 @@ func (c *Client) maybeLeaveSilentReplica(stream link.Stream, d *silenceDetector,
 		if c.hasQueries() {
 			return d.conn.revision >= 1
 		}
-		return m.AwaitsServer()
+		return m.AwaitsServer() || d.conn.AckWait() > 0
 	})
 	if silence == 0 {
 		return false

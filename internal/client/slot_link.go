@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -113,7 +114,7 @@ func (l *slotLink) check() error {
 
 // Send implements link.Stream.
 func (l *slotLink) Send(frame []byte) error {
-	if l.relayed.Load() {
+	if l.relayed.Load() && !bytes.Equal(frame, protocol.ChunkAck) { // a reroute would restart the read
 		l.router().countRelayed(l.slot())
 	}
 	return l.Stream.Send(frame)

@@ -162,6 +162,8 @@ func (t *Tier) withClientRetrying(ctx context.Context, slot int, fn func(c *clie
 		switch nodeErr := t.strictManager.Err(); {
 		case nodeErr != nil && !errors.Is(err, nodeErr): // the node's own failure is more informative
 			return fmt.Errorf("slot %d of the fast tier: %w", slot, nodeErr)
+		case t.shutdownCtx.Err() != nil: // c is not idle, and failClients must still find it
+			return err
 		case nodeErr != nil, c.Manager.Err() == nil && !c.Manager.Retired():
 			return err
 		}

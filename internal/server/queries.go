@@ -34,7 +34,7 @@ func (cc *clientConn) handleQuery(q protocol.Query) error {
 	cc.wg.Go(func() {
 		defer cc.reads.pending.Release(1)
 		if !cc.answer(q) {
-			cc.reply(protocol.Response{Number: q.Number, ServerFailed: true}) // the client asks again if it still waits
+			cc.enqueueResponse(protocol.SingleResponses, protocol.Response{Number: q.Number, ServerFailed: true}) // the client asks again if it still waits
 		}
 	})
 	return nil

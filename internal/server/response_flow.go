@@ -9,7 +9,7 @@ import (
 
 // The bounds of a responseFlow in bytes.
 const (
-	minResponseWindow, maxResponseWindow = 4 << 10, 4 << 20
+	minResponseWindow, maxResponseWindow = 2 << 10, 4 << 20
 	maxChunk                             = 32 << 10
 )
 
@@ -61,7 +61,7 @@ func (f *responseFlow) next(now time.Duration) (chunk protocol.ResponseChunk, ok
 	if len(data) == 0 || f.inFlight >= f.window && len(f.requests) > 0 {
 		return chunk, false
 	}
-	n := min(len(data), size)
+	n := min(len(data), size, max(f.window-f.inFlight, size/4))
 	if f.lastQueue, f.queues[queue] = queue, data[n:]; n == len(data) {
 		f.queues[queue] = nil
 	}

@@ -58,16 +58,22 @@ func (cc *clientConn) sendResponse(ctx context.Context, queue int, build func() 
 			return false
 		}
 	}
-	frame := protocol.JSONFrame(protocol.FrameResponse, build())
+	cc.enqueueResponse(queue, build())
+	return true
+}
+
+// enqueueResponse queues a response without waiting for space.
+func (cc *clientConn) enqueueResponse(queue int, resp protocol.Response) {
+	frame, flow := protocol.JSONFrame(protocol.FrameResponse, resp), cc.reads.flow
 	cc.srv.Mu.Lock()
 	defer cc.srv.Mu.Unlock()
-	if r.flow == nil {
+	// Only failures find so long a queue. The outbox bounds them if the client acknowledges nothing.
+	if flow == nil || len(flow.queues[queue]) > 2*maxResponseBacklog && resp.ServerFailed {
 		cc.enqueueLocked(outboxItem{frame: frame})
-	} else {
-		r.flow.push(queue, frame[1:])
-		cc.sendChunksLocked()
+		return
 	}
-	return true
+	flow.push(queue, frame[1:])
+	cc.sendChunksLocked()
 }
 
 // backlogTaken returns nil if a queue has space for a response, and otherwise a channel that is closed when it may have.

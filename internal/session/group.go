@@ -129,7 +129,10 @@ func (g *Group) AwaitLevel(ctx context.Context, need byte, feature string) error
 	}
 	for {
 		// A client learns the level as it becomes ready, so a level that was read before that would be stale.
-		hasStarted := g.hasStarted()
+		hasStarted, ready := g.hasStarted(), g.ready
+		if g.IsReady() {
+			ready = nil
+		}
 		switch level := g.FeatureLevel(); {
 		case level >= need:
 			return nil
@@ -141,7 +144,7 @@ func (g *Group) AwaitLevel(ctx context.Context, need byte, feature string) error
 			return fmt.Errorf("%w: the cluster has feature level %d, and %s need %d: upgrade all replicas, and start those that are down",
 				errs.ErrFormat, level, feature, need)
 		}
-		m.Sleep(m.ElectionTimeout/10, ctx.Done())
+		m.Sleep(m.ElectionTimeout/10, ctx.Done(), ready)
 	}
 }
 
