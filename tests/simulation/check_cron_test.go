@@ -23,7 +23,7 @@ func (k *checker) cronRunsAreMadeUp() {
 			k.report("%s: nothing became of the run at %v", j.Name, j.Final)
 		}
 		for _, r := range j.Reports {
-			isReplaced := slices.ContainsFunc(j.Planned, func(later moment) bool { return r.Last < later && later <= r.At })
+			isReplaced := slices.ContainsFunc(j.Planned, func(later moment) bool { return r.Last < later && later <= r.At+r.Lead })
 			if r.IsSkip && !isReplaced && (j.AtLeastOnce || !k.foundedBetween(r.Last, r.At)) {
 				k.report("%s: no reason for %+v", j.Name, r)
 			}

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
@@ -13,10 +14,14 @@ const settlingTime = 2
 // silenceTime is for how many election timeouts a caller may stay with a replica that has crashed.
 const silenceTime = 4
 
-// noOverload: no plan overloads a cluster, so admission control refuses no call, whatever the faults.
+// noOverload: no plan overloads a cluster, so admission control refuses no call, unless a process is starved of CPU.
 func (k *checker) noOverload() {
 	for _, c := range k.Calls {
-		if c.Overload {
+		// A starved process has a real queue. The fault of a mild delay is that it moves slots.
+		isStarved := func(f *Fault) bool {
+			return (f.Kind == starve || f.Kind == throttle || f.Kind == moveSlots && strings.Contains(f.Note, " waits ")) && f.From <= c.To && c.From <= f.To
+		}
+		if c.Overload && !slices.ContainsFunc(k.Faults, isStarved) {
 			k.report("%v", c)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/election"
@@ -35,6 +36,7 @@ type CronReport struct {
 	Life            string
 	At, First, Last moment
 	IsSkip          bool
+	Lead            time.Duration // by which its clock is ahead, if it is the only voter and knows no better time
 }
 
 func (j *CronJob) hasSucceeded(planned moment) bool {
@@ -147,6 +149,11 @@ func (c *cronCaller) WithGroup(string) slog.Handler                { return c }
 
 func (c *cronCaller) Handle(_ context.Context, record slog.Record) error {
 	r := CronReport{Life: c.life.Name, At: c.now(), IsSkip: record.Message == "runs skipped"}
+	if lead := time.Until(c.life.process.clock.Now()); r.IsSkip && lead > 0 {
+		if s := c.life.node.Status(); s.Health.Voters == 1 && !strings.Contains(strings.Join(s.Warnings, "\n"), "most instances'") {
+			r.Lead = lead
+		}
+	}
 	for attr := range record.Attrs {
 		if attr.Key == "planned" || attr.Key == "first" {
 			r.First = attr.Value.Time().Sub(c.start)
