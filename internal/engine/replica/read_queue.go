@@ -2,7 +2,9 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,8 +23,9 @@ type readQueue struct {
 	overdue func() time.Duration        // time after which a request in flight is presumed lost
 	permits chan struct{}               // semaphore for the requests in flight
 
-	mu   sync.Mutex
-	next *readBatch // the batch that is waiting for a permit, or nil
+	mu       sync.Mutex
+	next     *readBatch                 // the batch that is waiting for a permit, or nil
+	inFlight []*context.CancelCauseFunc // ends each request in flight, oldest first
 }
 
 // A readBatch is a request that several callers share.
@@ -42,7 +45,7 @@ func (q *readQueue) do(ctx context.Context) error {
 	select {
 	case q.permits <- struct{}{}:
 		defer func() { <-q.permits }()
-		return q.read(ctx)
+		return q.request(ctx)
 	default:
 	}
 	b := q.join()
@@ -53,6 +56,32 @@ func (q *readQueue) do(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("%w: %w", raft.ErrOutcomeUnknown, ctx.Err()) // the general error for an abandoned request
 	}
+}
+
+var errOvertaken = errors.New("a later ReadIndex request has succeeded")
+
+// request makes one request. It also succeeds once a later one does, which was sent after this call too. When one
+// heartbeat confirms several requests of followers, dragonboat answers only the last.
+func (q *readQueue) request(ctx context.Context) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	q.mu.Lock()
+	q.inFlight = append(q.inFlight, &cancel)
+	q.mu.Unlock()
+	err := q.read(ctx)
+
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	i := slices.Index(q.inFlight, &cancel)
+	if err == nil {
+		for _, cancelEarlier := range q.inFlight[:i] {
+			(*cancelEarlier)(errOvertaken)
+		}
+	}
+	if q.inFlight = slices.Delete(q.inFlight, i, i+1); context.Cause(ctx) == errOvertaken {
+		return nil
+	}
+	return err
 }
 
 func (q *readQueue) join() *readBatch {
@@ -99,6 +128,6 @@ func (q *readQueue) send(ctx context.Context, b *readBatch) {
 	q.mu.Lock()
 	q.sealLocked(b)
 	q.mu.Unlock()
-	b.err = q.read(ctx)
+	b.err = q.request(ctx)
 	close(b.done)
 }

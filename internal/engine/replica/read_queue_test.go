@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"io"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -115,6 +116,36 @@ func TestLostReadDelaysTheNextUntilItIsOverdue(t *testing.T) {
 		require.Len(t, q.requests, 1)
 		q.answer(nil)
 		require.NoError(t, <-next)
-		require.Len(t, q.permits, 1, "the lost request keeps its slot")
+		synctest.Wait()
+		require.Empty(t, q.permits, "the later request has answered the lost one too")
+	})
+}
+
+func TestReadIsConfirmedOnlyByALaterSuccess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		requests := make(chan chan error)
+		q := newReadQueue(1, func(ctx context.Context) error {
+			answer := make(chan error)
+			requests <- answer
+			select {
+			case err := <-answer:
+				return err
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}, func() time.Duration { return time.Second })
+		var answers, results [4]chan error
+		for i := range results {
+			results[i] = make(chan error, 1)
+			go func() { results[i] <- q.do(t.Context()) }()
+			answers[i] = <-requests
+		}
+		answers[3] <- io.EOF
+		require.ErrorIs(t, <-results[3], io.EOF)
+		answers[1] <- nil
+		require.NoError(t, <-results[0])
+		require.NoError(t, <-results[1])
+		synctest.Wait()
+		require.Empty(t, results[2])
 	})
 }
