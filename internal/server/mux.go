@@ -46,7 +46,7 @@ func (r *Replica) handleMuxFrame(cc *clientConn, frame []byte) error {
 		renewalDelay := protocol.SlotRenewalDelay(r.ElectionTimeout)
 		cc.mux = muxConn{limiter: limiter, Conn: mux.New(mux.Config{
 			Send: cc.sendFrame, Close: func() { cc.cancel(mux.ErrClosed) }, Go: cc.srv.Go, MaxStreams: maxMuxStreams, MaxUnread: maxUnreadBytes, IdleTimeout: idle,
-			// An owner gets half as long to answer as a renewal may wait for others.
+			// A reply waits for the renewal's delay, and half as much again for the owner.
 			AckDelay: renewalDelay / 2, ReplyDelay: renewalDelay * 3 / 2, IsReply: protocol.IsRenewalAck,
 			LinkBusy: func() bool { return proc.IsLocked(&cc.sendMu) },
 			Accept: func(stream *mux.Stream) {

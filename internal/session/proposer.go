@@ -204,7 +204,7 @@ type batch struct {
 	urgentThrough      uint64        // number of urgent commands in this batch and all earlier ones
 	createdAt          time.Duration // creation time, as the node's uptime
 	attempted, counted bool          // attempted: sent at least once; counted: included in the statistics
-	sent, skipped      bool          // with sendConfig.keepOrder: passed to the backend; has since arrived ahead of its predecessor
+	sent, skipped      bool          // with sendConfig.keepOrder, of the latest attempt: passed to the backend; arrived ahead of its predecessor
 	applied            chan struct{} // closed once the batch is known to be applied; nil for an inline batch (see send.go)
 }
 

@@ -103,7 +103,7 @@ func (g *Group) markSent(number uint64) {
 		m.Mu.Lock()
 		defer m.Mu.Unlock()
 		if b := g.proposer.inFlight[number]; b != nil {
-			b.sent, b.skipped = true, false
+			b.sent = true
 			g.maybeStartSenderLocked()
 		}
 	}
@@ -149,10 +149,9 @@ func (g *Group) resendLocked() {
 	g.retransmitInlineLocked()
 }
 
-// batchAckedLocked is called when a batch is known to be applied.
-// It clears g.inline if that is the batch. If startup was waiting for the batch, the group may now
-// accept requests. An inline batch has no sender that would go on to the next one, so the code that applied it must
-// call maybeStartSenderLocked or prepareSendLocked afterwards.
+// batchAckedLocked is called when a batch is known to be applied. It retransmits a successor that had overtaken the batch. If
+// startup was waiting for the batch, the group may now accept requests. An inline batch has no sender that would go on to
+// the next one, so the code that applied it must call maybeStartSenderLocked or prepareSendLocked afterwards.
 func (g *Group) batchAckedLocked(b *batch) {
 	if g.inline.batch == b {
 		g.inline.clear()
@@ -238,7 +237,7 @@ func (g *Group) entryLocked(b *batch) wire.Entry {
 	if b.attempted { // an earlier attempt may still be reading the commands
 		b.commands = slices.DeleteFunc(slices.Clone(b.commands), func(c wire.Command) bool { return g.isAbandonedLocked(&c) })
 	}
-	b.attempted = true
+	b.attempted, b.sent, b.skipped = true, false, false
 	renewal, unixMilli := g.manager.leasePolicy.prepareBatchLocked(g, b) // a batch may also carry a session renewal
 	return wire.Entry{Replica: b.incarnation.Replica, Epoch: b.incarnation.Epoch, Renewal: renewal, At: unixMilli, Batch: b.number, Commands: b.commands}
 }

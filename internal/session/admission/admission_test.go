@@ -107,7 +107,7 @@ func TestTurnEndsWithItsBatch(t *testing.T) {
 		<-enter(t.Context(), g, 0)
 		next := enter(t.Context(), g, 1)
 		<-time.After(trip)
-		g.Observe(0, Sample{RTT: 2*trip})
+		g.Observe(0, Sample{RTT: 2 * trip})
 		g.Observe(2, Sample{RTT: trip})
 		synctest.Wait()
 		require.Empty(t, next, "one batch is older than the turn, and the other is of another lane")
@@ -274,7 +274,7 @@ func TestFailoverIsNoBaseline(t *testing.T) {
 	withGate(t, congested, func(t *testing.T, g *Gate) {
 		time.Sleep(3 * time.Second)
 		g.SetPath(0, Path{1, 2})
-		g.Observe(0, Sample{RTT: 3*time.Second})
+		g.Observe(0, Sample{RTT: 3 * time.Second})
 		require.Less(t, g.RoundTrip(), time.Second)
 	})
 }
