@@ -49,7 +49,9 @@ func (p firstConnectPolicy) timeout(_, timeouts int) time.Duration {
 	return protocol.HandshakeTimeout(p.electionTimeout)<<min(timeouts/MaxFaultyAttempts, p.maxDoublings) + p.scheduling.Slack(handshakeWakeups)
 }
 
-func (firstConnectPolicy) delay(usual time.Duration, _ int, _ bool) time.Duration { return usual }
+func (p firstConnectPolicy) delay(usual time.Duration, _ int, _ bool) time.Duration {
+	return min(usual, p.electionTimeout/2)
+}
 
 // isFatal reports whether access was denied, or another process has taken over this client's identity.
 func (firstConnectPolicy) isFatal(err error) bool {
@@ -83,6 +85,7 @@ func (p failoverPolicy) timeout(attempts, timeouts int) time.Duration {
 
 func (p failoverPolicy) delay(usual time.Duration, attempts int, noQuorum bool) time.Duration {
 	election := p.conn.manager.ElectionTimeout
+	usual = min(usual, election/2) // calls report an outage until the next attempt
 	// The attempts parameter counts the failures before this one. Once it reaches MaxFaultyAttempts, there have been
 	// more failures than two faulty replicas can cause. The outage then affects the whole cluster, and all its clients
 	// are reconnecting. Back off, because each attempt costs the few remaining replicas a handshake.

@@ -1,6 +1,8 @@
 package client
 
 import (
+	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -41,7 +43,7 @@ func (d *silenceDetector) poll(now time.Duration, isAwaited func() bool) time.Du
 	return 0
 }
 
-// maybeLeaveSilentReplica closes the link if another connection is dialed in far less time than a ping has been unanswered,
+// maybeLeaveSilentReplica closes the link if another replica answers in far less time than a ping has been unanswered,
 // and reports whether it did. A path that has become slow for all replicas is no reason to leave. timeLeft returns the time
 // until the link's renewals time out.
 func (c *Client) maybeLeaveSilentReplica(stream link.Stream, d *silenceDetector, timeLeft func() time.Duration) bool {
@@ -63,6 +65,34 @@ func (c *Client) maybeLeaveSilentReplica(stream link.Stream, d *silenceDetector,
 	expected := 2 * c.handshakeTime
 	c.mu.Unlock()
 	expected = max(expected, m.ElectionTimeout/2) + 2*m.CongestedRoundTrip() + c.scheduling.Slack(ackWakeups)
-	return silence > expected && c.slowSwitch.due(m.Uptime(), m.ElectionTimeout) &&
-		c.switchReplica(stream, c.cluster.dialer.Dial, min(silence/2, timeLeft()), "the replica does not answer: trying the next", func() bool { return !d.received.Load() })
+	if silence <= expected || !c.slowSwitch.due(m.Uptime(), m.ElectionTimeout) {
+		return false
+	}
+	return c.switchReplica(stream, c.cluster.dialer.Dial, min(silence/2, timeLeft()), "the replica does not answer: trying the next", func() bool {
+		return c.anyReplicaAnswers(min(silence/2, timeLeft())) && !d.received.Load()
+	})
+}
+
+// anyReplicaAnswers reports whether a handshake succeeds in time. A dial alone may take no round trip. It tries two addresses,
+// since one may be the silent replica's.
+func (c *Client) anyReplicaAnswers(timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(c.Manager.Ctx, timeout)
+	defer cancel()
+	var answered atomic.Bool
+	var probes sync.WaitGroup
+	for range 2 {
+		probes.Go(func() {
+			s, err := c.cluster.dialForFastTier(ctx)
+			if err != nil {
+				return
+			}
+			context.AfterFunc(ctx, s.Close)
+			if _, err := muxHandshake(s, c.cluster.binding.Load()); err == nil {
+				answered.Store(true)
+				cancel()
+			}
+		})
+	}
+	probes.Wait()
+	return answered.Load()
 }

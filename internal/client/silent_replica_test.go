@@ -212,3 +212,16 @@ func TestSlowSnapshotIsNoSilence(t *testing.T) {
 		require.EqualValues(t, 2, dials.Load())
 	})
 }
+
+func TestPathThatSlowsForAllReplicasIsNoSilence(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		c := client()
+		h, linked := simtest.Acquired(t, c, "held"), c.Status().Link
+		simtest.Elapse(quorumlock.DefaultElectionTimeout * 19 / 10) // just before a poll
+		l.Way.SetFaults(simtest.Slow(1600 * time.Millisecond))
+		for range 3 {
+			require.NoError(t, h.Validate(simtest.Soon(t)))
+			require.Equal(t, linked, c.Status().Link)
+		}
+	})
+}
