@@ -1,9 +1,9 @@
 // Command bench runs the same jobs on quorumlock, on etcd and on Redis, on one
 // machine and in turns, and prints what it measured with the ratios.
 //
-//	go run ./bench            everything, in about 25 minutes
+//	go run ./bench            everything, in about 30 minutes
 //	go run ./bench -h         what each job measures
-//	go run ./bench -short     what the goals need, in about three minutes
+//	go run ./bench -short     what the goals need, in about four minutes
 //	go run ./bench -json      an object a row, and the ratios at the end
 //	go run ./bench -job mix -rates 9000,18000 -held 100000   many clients, for tuning
 //	go run ./bench -job cold,surge,zones   clients that start together, overload, and replicas 10 ms apart
@@ -127,7 +127,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.SetOutput(stderr)
 	flags.Usage = func() { writeUsage(flags) }
-	flags.BoolVar(&s.short, "short", false, "less of everything, in about three minutes without compilation")
+	flags.BoolVar(&s.short, "short", false, "less of everything, in about four minutes without compilation")
 	flags.BoolVar(&s.json, "json", false, "print an object a row, and the ratios at the end")
 	flags.StringVar(&s.jobs, "job", "", "run only these `jobs`, divided by commas (default: all but "+longHoldJob+")")
 	flags.StringVar(&s.systems, "systems", "", "measure only these `systems`, divided by commas: "+strings.Join(systemNames, ", "))
@@ -164,7 +164,7 @@ func writeUsage(flags *flag.FlagSet) {
 	w := flags.Output()
 	fmt.Fprint(w, `Usage: go run ./bench [flags]
 
-Measures quorumlock, etcd and Redis in turns on this machine, over loopback. A full run takes about 25 minutes.
+Measures quorumlock, etcd and Redis in turns on this machine, over loopback. A full run takes about 30 minutes.
 It prints every measurement, and then each goal with "met" or "MISSED". A missed goal does not change the exit status.
 
 Jobs:

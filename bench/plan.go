@@ -65,7 +65,7 @@ const wantLocks = 2_000_000
 
 func fullPlan() plan {
 	return plan{
-		limit: 35 * time.Minute, rounds: 3, kindRounds: 2, kindCallers: 512, callers: []int{1, 64, 512, 2000, 8000},
+		limit: 40 * time.Minute, rounds: 3, kindRounds: 2, kindCallers: 512, callers: []int{1, 64, 512, 2000, 8000},
 		turn: 2 * time.Second, lone: 1500 * time.Millisecond, floor: 500 * time.Millisecond, sustained: sustainable, overload: 4 * time.Second,
 		costLives: 5, costRounds: 3, costCallers: goalCallers, costTurn: 400 * time.Millisecond,
 		locks: []int{100_000, wantLocks}, share: 100_000, fast: wantFast, leave: 2 * time.Second, idle: 5 * time.Second, groups: []int{1, 2, 4}, idleGroups: []int{16, 64}, away: 20 * time.Second, back: 5 * time.Second, deaths: 20,
@@ -80,11 +80,11 @@ func fullPlan() plan {
 	}
 }
 
-// shortPlan takes about three minutes: it has only the sizes that the goals need, and of
+// shortPlan takes about four minutes: it has only the sizes that the goals need, and of
 // those that take too long, smaller ones.
 func shortPlan() plan {
 	return plan{
-		short: true, limit: 5 * time.Minute, rounds: 2, kindRounds: 1, kindCallers: 512, callers: []int{512, 2000},
+		short: true, limit: 6 * time.Minute, rounds: 2, kindRounds: 1, kindCallers: 512, callers: []int{512, 2000},
 		turn: 400 * time.Millisecond, lone: 250 * time.Millisecond, floor: 150 * time.Millisecond, sustained: sustainable, overload: 900 * time.Millisecond,
 		costLives: 1, costRounds: 3, costCallers: goalCallers, costTurn: 300 * time.Millisecond,
 		locks: []int{100_000}, share: 50_000, fast: 100_000, leave: time.Second, idle: 1200 * time.Millisecond, groups: []int{1, 4}, away: time.Second, back: 1200 * time.Millisecond, deaths: 1,
