@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/golang-migrate/migrate/v4 v4.20.1
-	github.com/quorumlock/quorumlock v0.0.0-20270101073033-6c8e80a7ca7f
+	github.com/quorumlock/quorumlock v0.0.0-20270101074922-a8237debc42b
 	github.com/stretchr/testify v1.12.1
 	golang.org/x/sync v0.25.0
 )

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorumlock/adapters/robfigcron
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorumlock v0.0.0-20270101073033-6c8e80a7ca7f
+	github.com/quorumlock/quorumlock v0.0.0-20270101074922-a8237debc42b
 	github.com/robfig/cron/v3 v3.0.1
 	github.com/stretchr/testify v1.12.1
 )
