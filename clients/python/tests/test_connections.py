@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 from quorumlock import Client, UnavailableError, _clock
+from quorumlock._addresses import Addresses
 from service import GRANT, HANG_UP, LEASE, PATIENCE, TOKEN, Handler, Server, ServiceTest, refusal
 
 BODY = json.dumps(GRANT).encode()
@@ -144,9 +145,25 @@ class ConnectionTest(ServiceTest):
             return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", self.server.server_address)]
 
         self.script["Acquire"] = [HANG_UP, HANG_UP]
-        with mock.patch("socket.getaddrinfo", side_effect=look_up) as lookup, Client("http://localhost/0") as client, client.lock("a"):
+        with mock.patch("socket.getaddrinfo", side_effect=look_up), Client("http://localhost/0") as client, client.lock("a"):
             self.assertFalse(ended.is_set())
-        self.assertLessEqual(lookup.call_count, 2)
+
+    def test_connections_share_a_lookup_that_hangs(self) -> None:
+        over, real = threading.Event(), socket.getaddrinfo
+        self.addCleanup(over.set)
+        hosts: list[str] = []
+
+        def look_up(host: str, port: int, **_: object) -> object:
+            if port == 1:  # the clients of earlier tests may still be connecting
+                hosts.append(host)
+                over.wait(PATIENCE if len(hosts) > 1 else 0)
+            return real("127.0.0.1", port, type=socket.SOCK_STREAM)
+
+        addresses = Addresses("localhost", 1)
+        with mock.patch("socket.getaddrinfo", side_effect=look_up):
+            for _ in range(4):
+                self.assertEqual(addresses.resolve(), [(socket.AF_INET, ("127.0.0.1", 1))])
+        self.assertLessEqual(len(hosts), 2)
 
     def test_without_poll(self) -> None:
         program = """
