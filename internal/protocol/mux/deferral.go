@@ -43,12 +43,13 @@ func (c *Conn) resetDeferralLocked() {
 	}
 }
 
-// Flush writes the records that are held back. At the dialing end it does not block.
+// Flush writes the records that are held back. It does not leave them to a goroutine that is still waiting for a processor.
+// At the dialing end it does not block.
 func (c *Conn) Flush() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.due = len(c.frames) > 0
-	c.flushLocked()
+	c.flushNowLocked()
 }
 
 // Flush flushes the stream's connection.

@@ -67,3 +67,25 @@ func TestReplyWaitsForTheOtherReplies(t *testing.T) {
 		})
 	}
 }
+
+func TestFlushDoesNotWaitForAStarvedWriter(t *testing.T) {
+	const schedulingDelay = time.Second
+	withRig(t, func(dialer, _ *Config) {
+		start := dialer.Go
+		dialer.Go = func(f func()) bool { return start(func() { <-time.After(schedulingDelay); f() }) }
+	}, func(t *testing.T, r *rig) {
+		mine, theirs := r.open(t, false)
+		synctest.Wait()
+		began := time.Now()
+		require.NoError(t, mine.Send([]byte("batch")))
+		require.True(t, mine.TrySendWithin([]byte("renewal"), time.Hour))
+		mine.Flush()
+		requireReceives(t, theirs, "batch")
+		requireReceives(t, theirs, "renewal")
+		require.Zero(t, time.Since(began))
+
+		require.NoError(t, mine.Send([]byte("next")))
+		requireReceives(t, theirs, "next")
+		require.Equal(t, schedulingDelay, time.Since(began), "the writer takes what is queued when it runs")
+	})
+}

@@ -24,6 +24,7 @@ type outbox struct {
 	sentSinceRecv int       // bytes queued since the last frame from the peer
 	coalesceLeft  int       // sends left until coalescing stops
 	writing       bool      // a writer is active, and continues while frames are due
+	drainPending  bool      // a goroutine was started to write, and has not begun
 	sentBytes     window    // tells whether a write might block on unacknowledged bytes; used only at the dialing end
 	corked        bool      // writes are held back until Conn.Deliver has handled a received frame
 	writable      sync.Cond // signaled when a frame leaves the queue or a stream closes
@@ -53,7 +54,7 @@ func (c *Conn) appendLocked(r record) {
 }
 
 // congestedLocked reports whether a full frame is queued behind the write in progress.
-func (c *Conn) congestedLocked() bool { return c.writing && len(c.frames) > 1 }
+func (c *Conn) congestedLocked() bool { return (c.writing || c.drainPending) && len(c.frames) > 1 }
 
 // shouldCoalesceLocked is called once per send, and reports whether the data should wait to share a write. Coalescing
 // starts when sends overlap: one is made before the peer has responded to earlier data. It works by yielding the
@@ -65,9 +66,16 @@ func (c *Conn) shouldCoalesceLocked() bool {
 	return c.coalesceLeft > 0
 }
 
-// flushLocked writes the queued frames. If the first write cannot block, it is made in the calling goroutine, which
-// saves a context switch.
+// flushLocked writes the queued frames, unless a goroutine is about to.
 func (c *Conn) flushLocked() {
+	if !c.drainPending {
+		c.flushNowLocked()
+	}
+}
+
+// flushNowLocked writes the queued frames. If the first write cannot block, it is made in the calling goroutine, which
+// saves a context switch.
+func (c *Conn) flushNowLocked() {
 	switch {
 	case c.writing || !c.hasDueLocked():
 		return
@@ -87,10 +95,10 @@ func (c *Conn) flushLocked() {
 
 // flushAsyncLocked starts a goroutine that writes the queued frames, unless a writer is already active.
 func (c *Conn) flushAsyncLocked() {
-	if c.writing || !c.hasDueLocked() {
+	if c.writing || c.drainPending || !c.hasDueLocked() {
 		return
 	}
-	c.writing = true
+	c.drainPending = true
 	c.goLocked(c.drain)
 }
 
@@ -102,6 +110,10 @@ func (c *Conn) drain() {
 		runtime.Gosched()
 		c.mu.Lock()
 	}
+	if c.drainPending = false; c.writing { // that writer starts another goroutine for what it leaves
+		return
+	}
+	c.writing = true
 	for c.hasDueLocked() {
 		c.writeLocked()
 	}
