@@ -29,6 +29,11 @@ func (m *SchedulingMeter) QueueingDelay() time.Duration {
 	if m.fakeDelay != nil {
 		return m.fakeDelay()
 	}
+	if m.slack.Load() > 0 { // a measurement would lengthen the run queue, and may be too old when it ends
+		if delay := m.SustainedDelay(); delay > 0 {
+			return delay
+		}
+	}
 	p := &m.queueing
 	latest, age := p.latest.Load(), queueingMaxAge
 	if latest != nil {

@@ -40,3 +40,13 @@ func TestOneStallIsNoQueueingDelay(t *testing.T) {
 	m.measureQueueing()
 	require.Equal(t, 2*time.Millisecond, m.queueing.latest.Load().delay)
 }
+
+func TestStarvedProcessReportsItsSustainedDelay(t *testing.T) {
+	const delay = 700 * time.Millisecond
+	m := NewSchedulingMeter(nil)
+	for range 3 {
+		m.record(0, delay, time.Second, time.Second)
+	}
+	require.Equal(t, delay, m.QueueingDelay())
+	require.False(t, m.queueing.running.Load() || m.queueing.latest.Load() != nil, "a measurement was started")
+}
