@@ -114,8 +114,9 @@ func (g *Gate) IsOpen(lane int) bool {
 func (g *Gate) RoundTrip() (longest time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	now := g.env.Uptime()
 	for i := range g.lanes {
-		longest = max(longest, g.lanes[i].congestedRTT(g.env.Uptime(), g.env.ElectionTimeout))
+		longest = max(longest, g.lanes[i].congestedRTT(now, g.env.ElectionTimeout))
 	}
 	return longest
 }
@@ -179,11 +180,12 @@ func (g *Gate) checkDeadlineLocked(l *lane, deadline time.Time) error {
 		return nil
 	}
 	need += g.turnOverhead + l.predictedRTT(electionTimeout)
-	for _, t := range g.waiting[:g.queueIndexLocked(l)] {
+	ahead := g.waiting[:g.queueIndexLocked(l)]
+	for _, t := range ahead {
 		need += g.turnOverhead + t.lane.predictedRTT(electionTimeout)
 	}
 	margin := time.Duration(1)
-	if g.env.Uptime() < g.cautiousUntil {
+	if len(ahead) > 0 && g.env.Uptime() < g.cautiousUntil {
 		margin = deadlineMargin
 	}
 	if left := time.Until(deadline); margin*need > left {
@@ -207,7 +209,7 @@ func (g *Gate) recheckDeadline(l *lane, deadline time.Time) error {
 // Once a call has waited for its turn in vain, calls must have deadlineMargin times their expected duration left, for
 // marginElectionTimeouts. Without a margin the queue of an overload grows until most calls just miss their deadlines, each
 // at the cost of a grant and a cancel. With a permanent one, a path that has merely become slower would reject calls that
-// could all succeed.
+// could all succeed. The next turn needs none: left empty, it would go to a single call, at nearly the cost of a full batch.
 const deadlineMargin, marginElectionTimeouts = 3, 10
 
 // recordMissLocked records that a call was admitted and missed its deadline. The caller must hold g.mu.
@@ -265,7 +267,8 @@ func (g *Gate) advanceLocked() {
 	for g.current == nil && len(g.waiting) > 0 {
 		if t := g.waiting[0]; t.tickets > 0 {
 			g.current, g.unanswered, g.lastTurnStart = t, t.lane, g.env.Uptime()
-			t.timeout = g.env.Clock.AfterFunc(min(3*t.lane.averageRTT(), 2*g.env.ElectionTimeout), func() { g.expireTurn(t) })
+			timeout := min(3*t.lane.averageRTT(), 2*g.env.ElectionTimeout) + g.env.Scheduling.Slack(waitsPerBatch)
+			t.timeout = g.env.Clock.AfterFunc(timeout, func() { g.expireTurn(t) })
 			close(t.ready)
 		}
 		g.waiting = slices.Delete(g.waiting, 0, 1)

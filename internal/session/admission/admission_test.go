@@ -165,8 +165,7 @@ func TestOnlyLastingCongestionRefuses(t *testing.T) {
 		require.ErrorIs(t, try(trip/4), context.DeadlineExceeded, "both batches may have met one election")
 		require.ErrorIs(t, try(trip), errs.ErrBusy)
 		time.AfterFunc(trip, ticket.Release)
-		require.ErrorIs(t, try(4*trip), errs.ErrBusy, "a call has missed its deadline, and this one would need over a third of its time")
-		require.NoError(t, try(6*trip))
+		require.NoError(t, try(2*trip), "the next turn needs no margin")
 
 		g.Observe(1, Sample{RTT: time.Millisecond})
 		require.False(t, g.IsOpen(1))
@@ -276,5 +275,23 @@ func TestFailoverIsNoBaseline(t *testing.T) {
 		g.SetPath(0, Path{1, 2})
 		g.Observe(0, Sample{RTT: 3 * time.Second})
 		require.Less(t, g.RoundTrip(), time.Second)
+	})
+}
+
+func TestLaterTurnsNeedAMarginAfterAMiss(t *testing.T) {
+	withGate(t, congested, func(t *testing.T, g *Gate) {
+		confirm(g)
+		try := func(lane int, patience time.Duration) error {
+			ticket, err := g.Enter(lane, "job", time.Now().Add(patience))
+			t.Cleanup(ticket.Release)
+			return err
+		}
+		require.NoError(t, try(0, 4*trip))
+		require.NoError(t, try(1, 4*trip))
+		require.NoError(t, try(2, 4*trip))
+		g.recordMissLocked()
+		require.NoError(t, try(1, 4*trip))
+		require.ErrorIs(t, try(2, 8*trip), errs.ErrBusy, "it would need over a third of its time")
+		require.NoError(t, try(2, 10*trip))
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
 func TestOnlyQueueingMakesASlowLaneCongested(t *testing.T) {
@@ -38,5 +39,16 @@ func TestCallThatFindsNothingInFlightIsNotRefused(t *testing.T) {
 			require.ErrorIs(t, err, errs.ErrBusy)
 			ticket.Release()
 		}
+	})
+}
+
+func TestTurnOfAStarvedProcessLastsLonger(t *testing.T) {
+	withGate(t, congested, func(t *testing.T, g *Gate) {
+		g.env.Scheduling = proc.NewSchedulingMeter(func() time.Duration { return trip })
+		g.env.Scheduling.Probe()
+		began := time.Now()
+		defer (<-enter(t.Context(), g, 0)).Release()
+		(<-enter(t.Context(), g, 1)).Release()
+		require.Equal(t, (3+waitsPerBatch)*trip, time.Since(began).Round(time.Millisecond))
 	})
 }
