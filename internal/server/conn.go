@@ -90,9 +90,23 @@ func (cc *clientConn) cancelWith(ctx context.Context, cause func() error) {
 	cc.stopWatching = append(cc.stopWatching, context.AfterFunc(ctx, func() { cc.cancel(cause()) }))
 }
 
-// limitHandshake cancels the connection unless the returned function is called within the handshake's timeout.
-func (cc *clientConn) limitHandshake() (stop func() bool) {
-	return cc.srv.Clock.AfterFunc(protocol.HandshakeTimeout(cc.srv.ElectionTimeout), func() { cc.cancel(errHandshakeTimeout) }).Stop
+// handshakeWakeups is the number of times that a server waits for a CPU during a handshake.
+const handshakeWakeups = 16
+
+// limitHandshake cancels the connection unless stop is called within the handshake's timeout. A starved server allows more
+// time, since the client would only return with another handshake.
+func (cc *clientConn) limitHandshake() (stop func()) {
+	srv := cc.srv
+	ctx, cancel := context.WithCancel(context.Background())
+	timer := srv.Clock.AfterFunc(protocol.HandshakeTimeout(srv.ElectionTimeout), func() {
+		if srv.Sleep(srv.Scheduling.Slack(handshakeWakeups), ctx.Done()) && ctx.Err() == nil {
+			cc.cancel(errHandshakeTimeout)
+		}
+	})
+	return func() {
+		timer.Stop()
+		cancel()
+	}
 }
 
 // close ends the connection after its last frame was handled, and waits for its goroutines. It returns the first reason
