@@ -24,11 +24,11 @@ type Group struct {
 	// feature level and, while the client resynchronizes, a snapshot.
 	Machine *machine.Machine
 
-	manager    *Manager
-	registered chan struct{} // closed once the Boot entry of this incarnation (run of the process) is applied
-	ready      chan struct{} // closed once this process may send requests
-	readyAt    time.Duration // the manager's uptime when ready was closed; read it only after that
-	renewEarly atomic.Bool   // see RenewEarly
+	manager          *Manager
+	registered       chan struct{} // closed once the Boot entry of this incarnation (run of the process) is applied
+	ready            chan struct{} // closed once this process may send requests
+	readyAt          time.Duration // the manager's uptime when ready was closed; read it only after that
+	nextEarlyRenewal atomic.Int64  // the uptime before which RenewEarly does nothing
 
 	// Manager.Mu guards the fields below. It is acquired after the state machine's lock.
 	leader, term           uint64

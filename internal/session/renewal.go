@@ -90,7 +90,6 @@ func (m *Manager) nextRenewals() (wait time.Duration, due []*Group) {
 	wait = -1
 	for _, g := range m.groups {
 		if g.pendingRenewal != nil {
-			g.renewEarly.Store(false)
 			continue // renew signals renewWake when it finishes
 		}
 		shortest := g.shortestTTLLocked()
@@ -98,7 +97,7 @@ func (m *Manager) nextRenewals() (wait time.Duration, due []*Group) {
 			continue
 		}
 		left := g.renewals.lastAckedSendTime + m.renewInterval(shortest) - m.LeaseClock()
-		if g.renewEarly.Swap(false) || m.backend.ReconnectedSince(g.renewals.lastAckedSendTime) {
+		if m.backend.ReconnectedSince(g.renewals.lastAckedSendTime) {
 			left = 0
 		}
 		switch {
@@ -126,18 +125,31 @@ func (g *Group) shortestTTLLocked() (shortest time.Duration) {
 	return g.manager.leasePolicy.renewalTTLLocked(shortest)
 }
 
-// RenewEarly asks for a renewal now, unless one is in flight. It takes no lock.
+// RenewEarly proposes one renewal, at most four times per election timeout. It does not wait for earlier ones, so a slow log
+// takes one round trip off the local lease instead of two. It takes no lock.
 func (g *Group) RenewEarly() {
-	g.renewEarly.Store(true)
-	proc.Signal(g.manager.renewWake)
+	m := g.manager
+	now, next := m.Uptime(), g.nextEarlyRenewal.Load()
+	if now < time.Duration(next) || !g.nextEarlyRenewal.CompareAndSwap(next, int64(now+m.ElectionTimeout/4)) {
+		return
+	}
+	go func() {
+		if m.TrackGoroutine() {
+			defer m.Goroutines.Done()
+			g.proposeRenewal(g.attemptContext())
+		}
+	}()
+}
+
+// proposeRenewal makes one attempt to renew.
+func (g *Group) proposeRenewal(attempt context.Context) {
+	incarnation, k := g.nextRenewal()
+	g.manager.backend.Propose(attempt, g.Index, g.manager.encode(wire.Entry{Replica: incarnation.Replica, Epoch: incarnation.Epoch, Renewal: k}))
 }
 
 // renew proposes renewals until one is acknowledged.
 func (g *Group) renew() {
-	_ = g.proposeUntilApplied(g.pendingRenewal, g.manager.sending.nonBatchBackoff, func(attempt context.Context) {
-		incarnation, k := g.nextRenewal()
-		g.manager.backend.Propose(attempt, g.Index, g.manager.encode(wire.Entry{Replica: incarnation.Replica, Epoch: incarnation.Epoch, Renewal: k}))
-	})
+	_ = g.proposeUntilApplied(g.pendingRenewal, g.manager.sending.nonBatchBackoff, g.proposeRenewal)
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
 	g.pendingRenewal = nil
