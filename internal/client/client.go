@@ -31,13 +31,13 @@ type Client struct {
 	*Conn
 	Manager *session.RemoteManager
 
-	first           establishedLink   // the first link, for Start
-	cluster         *clusterTracker   // tracks the cluster that the client belongs to
-	onClusterChange func()            // called when the client switches to another cluster
-	releaseIdentity func()            // unlocks the identity of a resumable client; may be nil
-	meter           link.Meter        // counts the bytes sent and received
-	slowSwitch      slowReplicaSwitch // moves the client off a slow replica
-	detaching       atomic.Bool       // set once Detach sends its request
+	first           establishedLink // the first link, for Start
+	cluster         *clusterTracker // tracks the cluster that the client belongs to
+	onClusterChange func()          // called when the client switches to another cluster
+	releaseIdentity func()          // unlocks the identity of a resumable client; may be nil
+	meter           link.Meter      // counts the bytes sent and received
+	switcher        replicaSwitch   // moves the main link to a better replica
+	detaching       atomic.Bool     // set once Detach sends its request
 
 	// checkReplaced returns an error unless the cluster that sent a welcome has replaced the client's.
 	checkReplaced func(*protocol.Welcome) error
@@ -232,7 +232,7 @@ func (c *Client) serve(stream link.Stream, ended func(error)) {
 			silence.onFrame(frame)
 			return c.handleFrame(frame)
 		})
-		if c.slowSwitch.slow.Store(false); c.mainConn != nil {
+		if c.switcher.slow.Store(false); c.mainConn != nil {
 			c.mainConn.Close()
 		}
 		close(done)
@@ -254,7 +254,7 @@ func (c *Client) handleFrame(frame []byte) error {
 		return err
 	case protocol.FrameLeader:
 		leader, err := c.handleLeader(frame)
-		c.slowSwitch.slow.Store(leader.Slow)
+		c.switcher.slow.Store(leader.Slow)
 		return err
 	case protocol.FrameOwners:
 		var owners []uint64

@@ -140,11 +140,15 @@ func (c *Conn) confirmTimeLeft(timeLeft func() time.Duration) time.Duration {
 		return left
 	}
 	c.scheduling.Probe() // yields, so an acknowledgment that has only been waiting for a CPU is read first
-	left := timeLeft()
-	if m := c.manager; left <= 0 {
-		m.Log.Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelWarn), "no renewal succeeds over this link: trying another replica")
+	if left := timeLeft(); left > 0 {
+		return left
 	}
-	return left
+	if left := c.leaseLeft(); left > 0 && left < c.scheduling.Slack(2*ackWakeups) {
+		return left // only this link can save the lease: a new one needs a welcome and an acknowledgment
+	}
+	m := c.manager
+	m.Log.Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelWarn), "no renewal succeeds over this link: trying another replica")
+	return 0
 }
 
 // ackTimeLeft returns how much longer the client waits for a renewal to be acknowledged over the current link.

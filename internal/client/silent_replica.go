@@ -65,7 +65,7 @@ func (c *Client) maybeLeaveSilentReplica(stream link.Stream, d *silenceDetector,
 	expected := 2 * c.handshakeTime
 	c.mu.Unlock()
 	expected = max(expected, m.ElectionTimeout/2) + 2*m.CongestedRoundTrip() + c.scheduling.Slack(ackWakeups)
-	if silence <= expected || !c.slowSwitch.due(m.Uptime(), m.ElectionTimeout) {
+	if silence <= expected || !c.switcher.due(m.Uptime(), m.ElectionTimeout) {
 		return false
 	}
 	return c.switchReplica(stream, c.cluster.dialer.Dial, min(silence/2, timeLeft()), "the replica does not answer: trying the next", func() bool {

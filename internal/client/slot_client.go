@@ -256,7 +256,7 @@ func (c *SlotClient) InContact(group int) bool {
 // slack returns the extra time to add to the timeout of an operation. wakeups is the number of times that a goroutine
 // must be scheduled to complete the operation.
 //
-// While the fast tier is overloaded, it allows four more round trips. A timeout closes the link and dials a new one, which
+// While the owner responds slowly, it allows four more round trips. A timeout closes the link and dials a new one, which
 // would be no faster and needs three round trips to renew, and thousands of handshakes would prolong the overload.
 //
 // Congestion of the strict tier alone may be due to a slow disk, so it counts only for a client that knows of no hold or
@@ -267,7 +267,7 @@ func (c *SlotClient) slack(wakeups int) time.Duration {
 	const roundTrips = 4
 	const baseInElectionTimeouts, maxExtraInElectionTimeouts = 2, 4
 	m := c.Manager
-	extra, starvation := roundTrips*m.CongestedLaneRoundTrip(), c.cpuStarvationSlack(wakeups)
+	extra, starvation := roundTrips*m.SlowRoundTrip(), c.cpuStarvationSlack(wakeups)
 	if ofAnyTier := roundTrips*m.CongestedRoundTrip() - baseInElectionTimeouts*m.ElectionTimeout; ofAnyTier > 0 && !m.HoldsOrWaits() {
 		extra, starvation = max(extra, ofAnyTier), c.scheduling.Slack(wakeups)
 	}

@@ -31,8 +31,8 @@ func (m *Manager) HasSession(s *Session) bool {
 // Admit waits until an overloaded cluster can take an acquire. A call that may have to wait, in its lane or for a
 // session to open, gets a ticket in r.Ticket that keeps its arrival order. The caller releases r.Ticket when the
 // acquire returns, also after an error.
-func (m *Manager) Admit(ctx context.Context, r *AcquireArgs, lane int, hasSession bool) (err error) {
-	if hasSession && m.admissionGate.IsOpen(lane) {
+func (m *Manager) Admit(ctx context.Context, r *AcquireArgs, lane int, hasSession func() bool) (err error) {
+	if m.admissionGate.IsOpen(lane) && hasSession() {
 		return nil
 	}
 	deadline, bounded := ctx.Deadline()
@@ -93,8 +93,3 @@ func (m *Manager) SetPath(relay, server uint64) {
 // CongestedRoundTrip returns the round-trip time of this node's commands while the cluster is overloaded, and otherwise
 // 0. Only a client, a node without a replica, measures it.
 func (m *Manager) CongestedRoundTrip() time.Duration { return m.admissionGate.RoundTrip() }
-
-// CongestedLaneRoundTrip is like CongestedRoundTrip, but ignores an overload of the other tier.
-func (m *Manager) CongestedLaneRoundTrip() time.Duration {
-	return m.admissionGate.RoundTripOf(m.admissionLane)
-}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // A SlotManager has no goroutine, since a process may have thousands. One timer polls all slot managers of a node, so that
@@ -47,10 +48,12 @@ func (m *SlotManager) batchesSufficeLocked() bool {
 
 // untilRenewalLocked returns the time until the next renewal is due, and the interval between two.
 func (m *SlotManager) untilRenewalLocked(now time.Duration) (left, interval time.Duration) {
-	interval = m.renewInterval(m.group.shortestTTLLocked())
+	ttl := m.group.shortestTTLLocked()
+	interval = max(m.renewInterval(ttl), sessions.RenewEvery(ttl)/2) // more renewals would add to the starvation
 	switch {
 	case m.renewalPendingLocked():
-		return m.renewal.sentAt + m.ElectionTimeout - now, interval
+		// A starved process reads many acknowledgments at once, and the newest must leave time until its next read.
+		return m.renewal.sentAt + max(interval, m.ElectionTimeout/3) - now, interval
 	case m.dormancy.needsRenewal:
 		return 0, interval
 	}
@@ -71,7 +74,7 @@ func (m *SlotManager) Poll(early bool) (p Poll) {
 	p.Waiting = pending || m.dormancy.needsRenewal || len(g.proposer.inFlight) > 0
 	switch {
 	case m.batchesSufficeLocked():
-		left = m.firstPollDelay()
+		left = m.firstPollDelay() + m.Scheduling.Slack(cpuWaitsPerRenewal)
 	case left <= interval/16, early && !pending && left <= interval*3/4:
 		m.renewal.number, m.renewal.sentAt = g.renewals.add(now), now
 		p.Renewal = wire.Entry{Replica: m.self.Replica, Epoch: m.self.Epoch, Renewal: m.renewal.number, At: m.Clock.Now().UnixMilli()}
@@ -83,4 +86,13 @@ func (m *SlotManager) Poll(early bool) (p Poll) {
 	}
 	m.pollAfterLocked(min(left, interval))
 	return p
+}
+
+// SlowRoundTrip returns the round-trip time to the owner if that is long, and otherwise 0. A client that only holds locks
+// sends no batches, so its last renewal counts too, less the time that bundling may have added.
+func (m *SlotManager) SlowRoundTrip() time.Duration {
+	ofBatches := m.admissionGate.RoundTripOf(m.admissionLane)
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	return max(ofBatches, m.renewal.roundTrip-2*protocol.SlotRenewalDelay(m.ElectionTimeout))
 }

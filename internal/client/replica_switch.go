@@ -10,13 +10,11 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
-// maxSwitchBackoffFactor bounds the backoff between attempts to leave a slow replica, as a multiple of the election
-// timeout.
+// maxSwitchBackoffFactor bounds the backoff between attempts to leave a replica, as a multiple of the election timeout.
 const maxSwitchBackoffFactor = 64
 
-// A slowReplicaSwitch holds the state for moving a client off a replica that reports being much slower than another
-// replica.
-type slowReplicaSwitch struct {
+// A replicaSwitch moves the main link before it has failed: off a slow or silent replica, or to the hosted one.
+type replicaSwitch struct {
 	slow atomic.Bool                 // the current replica has reported that it is slow
 	next atomic.Pointer[link.Stream] // connection dialed in advance for the next handshake, or nil
 
@@ -27,7 +25,7 @@ type slowReplicaSwitch struct {
 
 // due reports whether to attempt a switch now and, if so, schedules the next attempt. The delay doubles each time,
 // because the next address may be slow too or lead to the same replica.
-func (s *slowReplicaSwitch) due(now, election time.Duration) bool {
+func (s *replicaSwitch) due(now, election time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if now < s.nextAttempt {
@@ -44,14 +42,14 @@ func (s *slowReplicaSwitch) due(now, election time.Duration) bool {
 // another connection can be dialed quickly: a slow replica is better than none, and may be too slow to complete another
 // handshake.
 func (c *Client) maybeLeaveSlowReplica(stream link.Stream) bool {
-	m, s := c.Manager, &c.slowSwitch
+	m, s := c.Manager, &c.switcher
 	return s.slow.Load() && c.router.addressCount() >= 2 && s.due(m.Uptime(), m.ElectionTimeout) &&
 		c.switchReplica(stream, c.cluster.dialer.Dial, m.ElectionTimeout/4, "the replica is much slower than another: trying the next", func() bool { return true })
 }
 
 // switchReplica dials another connection, and closes the link in its favor if isNeeded still holds. It reports whether it did.
 func (c *Client) switchReplica(stream link.Stream, dial link.Dial, dialTimeout time.Duration, message string, isNeeded func() bool) bool {
-	m, s := c.Manager, &c.slowSwitch
+	m, s := c.Manager, &c.switcher
 	ctx, cancel := context.WithTimeout(m.Ctx, dialTimeout)
 	next, err := dial(ctx)
 	cancel()
@@ -73,7 +71,7 @@ func (c *Client) switchReplica(stream link.Stream, dial link.Dial, dialTimeout t
 
 // dialNext returns the connection that switchReplica dialed in advance, or dials a new one.
 func (c *Client) dialNext(ctx context.Context) (link.Stream, error) {
-	if next := c.slowSwitch.next.Swap(nil); next != nil {
+	if next := c.switcher.next.Swap(nil); next != nil {
 		return *next, nil
 	}
 	return c.cluster.dialer.Dial(ctx)
