@@ -140,6 +140,11 @@ func (w *logPlatform) disturbLog(e Event, d dice, p *process) {
 func (w *logPlatform) lagThenCut(d dice, p *process) {
 	w.awaitHold(p, d)
 	log, f := w.present(), w.begin(lagThenCut, "", p.name)
+	if l := read(w.world, &p.life); l != nil && w.Seed%2 == 0 {
+		ctx, cancel := context.WithCancel(l.ctx)
+		defer cancel()
+		w.busy.Go(func() { w.renewEarly(ctx, l) })
+	}
 	for _, step := range []struct {
 		paused, mute, cut bool
 		most              time.Duration
@@ -148,6 +153,15 @@ func (w *logPlatform) lagThenCut(d dice, p *process) {
 		pause(w.ctx, d.upTo(step.most))
 	}
 	w.finish(f, 2*w.Election)
+}
+
+// renewEarly has a replica pipeline its renewals, as the owner of a slot does for more clients than a plan has.
+func (w *logPlatform) renewEarly(ctx context.Context, l *life) {
+	for pause(ctx, w.Election/3) {
+		for _, g := range probe.Parts(l.node).Manager.Groups() {
+			g.RenewEarly()
+		}
+	}
 }
 
 // changeMembers adds a replica, and then removes one.
