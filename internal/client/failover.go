@@ -143,8 +143,9 @@ func (c *Conn) confirmTimeLeft(timeLeft func() time.Duration) time.Duration {
 	if left := timeLeft(); left > 0 {
 		return left
 	}
-	if left := c.leaseLeft(); left > 0 && left < c.scheduling.Slack(2*ackWakeups) {
-		return left // only this link can save the lease: a new one needs a welcome and an acknowledgment
+	// A timeout leaves about a quarter of the TTL. If one acknowledgment takes longer, only this link can save the lease.
+	if left := c.leaseLeft(); left > 0 && c.scheduling.Slack(ackWakeups) > c.shortestTTL()/4 {
+		return left
 	}
 	m := c.manager
 	m.Log.Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelWarn), "no renewal succeeds over this link: trying another replica")

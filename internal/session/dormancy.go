@@ -39,7 +39,7 @@ func (m *SlotManager) maybeGoDormantLocked() bool {
 	if d.dormant || d.needsRenewal || !m.idleLocked() || !m.link.AllowsDormancy() {
 		return d.dormant
 	}
-	d.dormant = true
+	d.dormant, m.renewal.previousRoundTrip = true, 0
 	m.stopTimersLocked()
 	for _, s := range m.group.sessions {
 		s.dormant = true

@@ -69,7 +69,7 @@ func (m *SlotManager) onRenewalLocked(g *Group, slotLeaseLeft time.Duration) {
 	g.extendLeasesLocked()
 	m.resumeSessionExpiryLocked()
 	now := m.LeaseClock()
-	m.renewal.roundTrip = now - g.renewals.lastAckedSendTime
+	m.renewal.previousRoundTrip, m.renewal.roundTrip = m.renewal.roundTrip, now-g.renewals.lastAckedSendTime
 	left, interval := m.untilRenewalLocked(now)
 	m.pollAfterLocked(min(left, interval))
 	for _, s := range g.sessions { // each timer would otherwise fire once per renewal

@@ -13,9 +13,10 @@ import (
 
 // A slotRenewal is the last renewal that a SlotManager has sent outside a batch.
 type slotRenewal struct {
-	number    uint64        // 0 if the present link has carried none
-	sentAt    time.Duration // by LeaseClock
-	roundTrip time.Duration // of the last renewal that was acknowledged, in a batch or not
+	number            uint64        // 0 if the present link has carried none
+	sentAt            time.Duration // by LeaseClock
+	roundTrip         time.Duration // of the last renewal that was acknowledged, in a batch or not
+	previousRoundTrip time.Duration // of the one before it; 0 after dormancy
 }
 
 // A Poll is the result of SlotManager.Poll.
@@ -89,10 +90,11 @@ func (m *SlotManager) Poll(early bool) (p Poll) {
 }
 
 // SlowRoundTrip returns the round-trip time to the owner if that is long, and otherwise 0. A client that only holds locks
-// sends no batches, so its last renewal counts too, less the time that bundling may have added.
+// sends no batches, so its renewals count too, less the time that bundling may have added. One slow renewal may have met a stall,
+// so it takes two.
 func (m *SlotManager) SlowRoundTrip() time.Duration {
 	ofBatches := m.admissionGate.RoundTripOf(m.admissionLane)
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	return max(ofBatches, m.renewal.roundTrip-2*protocol.SlotRenewalDelay(m.ElectionTimeout))
+	return max(ofBatches, min(m.renewal.roundTrip, m.renewal.previousRoundTrip)-2*protocol.SlotRenewalDelay(m.ElectionTimeout))
 }

@@ -267,7 +267,8 @@ func (g *Gate) advanceLocked() {
 	for g.current == nil && len(g.waiting) > 0 {
 		if t := g.waiting[0]; t.tickets > 0 {
 			g.current, g.unanswered, g.lastTurnStart = t, t.lane, g.env.Uptime()
-			timeout := min(3*t.lane.averageRTT(), 2*g.env.ElectionTimeout) + g.env.Scheduling.Slack(waitsPerBatch)
+			limit := 2 * g.env.ElectionTimeout
+			timeout := min(3*t.lane.averageRTT(), limit) + min(g.env.Scheduling.Slack(waitsPerBatch), limit)
 			t.timeout = g.env.Clock.AfterFunc(timeout, func() { g.expireTurn(t) })
 			close(t.ready)
 		}
