@@ -101,8 +101,8 @@ func (m *SlotManager) expiryCauseLocked(*Session) error {
 type ownerUnreachableError struct{}
 
 func (ownerUnreachableError) Error() string {
-	return "the replica that granted this fast lock is down or unreachable, and a fast lock is not replicated: acquire the lock again, " +
-		"or use a name without \"" + shard.FastPrefix + "\" if the lock must outlast a replica"
+	return "the replica that granted this fast lock is down or unreachable, or could not renew its own lease, " +
+		"and a fast lock is not replicated: acquire the lock again, or use a name without \"" + shard.FastPrefix + "\" if the lock must outlast a replica"
 }
 
 func (ownerUnreachableError) Unwrap() error { return errs.ErrNoQuorum }

@@ -221,7 +221,7 @@ func (g *Gate) recordMissLocked() {
 type overloadError struct{ need, left time.Duration }
 
 func (e *overloadError) Error() string {
-	text := fmt.Sprintf("%v: the cluster is overloaded: an answer would take about %v, and ctx has only %v left",
+	text := fmt.Sprintf("%v: this process or the cluster is overloaded: an answer would take about %v, and ctx has only %v left",
 		errs.ErrBusy, e.need.Round(time.Millisecond), max(e.left, 0).Round(time.Millisecond))
 	if e.need <= e.left {
 		text += fmt.Sprintf("; since calls have missed their deadlines, it must have %d times as much as needed", deadlineMargin)
