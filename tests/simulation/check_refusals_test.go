@@ -30,7 +30,14 @@ func (k *checker) noOverload() {
 // noFalseOutage: a healthy cluster is not blamed, however short the deadline of a call is.
 func (k *checker) noFalseOutage() {
 	for _, c := range k.Calls {
-		if c.NoQuorum && k.healthyFor(c) {
+		if !c.NoQuorum {
+			continue
+		}
+		// A lost hold keeps its error, which describes the time of the loss.
+		if i := slices.IndexFunc(k.Claims, func(h *Claim) bool { return h.Outcome == lost && h.Life == c.Life && h.Err == c.Err }); i >= 0 {
+			c.From = min(c.From, k.Claims[i].Until)
+		}
+		if k.healthyFor(c) {
 			k.report("%v", c)
 		}
 	}

@@ -537,6 +537,13 @@ var badHistories = []struct {
 		s.Calls = []APICall{{Life: string(kindClient), From: at(7.1), To: at(8), NoQuorum: true}}
 		return func() { s.Calls[0].From = at(6.9) }
 	}},
+	{"no false outage", "ErrNoQuorum that repeats no earlier loss", func(s sketch) func() {
+		s.fault(cut, 1, 5)
+		c := s.hold(kindClient, "a", 1, 1, 4)
+		c.Outcome, c.Err = lost, "lost token 1"
+		s.Calls = []APICall{{Life: string(kindClient), From: at(7.1), To: at(8), NoQuorum: true, Err: "lost token 2"}}
+		return func() { s.Calls[0].Err = c.Err }
+	}},
 	{"no false outage", "ErrNoQuorum among healthy instances", func(s sketch) func() {
 		s.Plan.Features, s.Polls = []feature{discovery}, []*Poll{{From: at(5), To: at(9)}}
 		s.Calls = []APICall{{Life: string(kindClient), From: at(7.1), To: at(8), NoQuorum: true}}
