@@ -92,7 +92,7 @@ func (c *Conn) query(ctx context.Context, q protocol.Query, v any) error {
 		switch {
 		case m.Err() != nil:
 			return m.Err()
-		case ctx.Err() != nil && m.Uptime()-max(start, time.Duration(c.lastResponseAt.Load())) >= m.ElectionTimeout:
+		case ctx.Err() != nil && m.Uptime()-max(start, time.Duration(c.lastResponseAt.Load())) >= m.ResponseTimeout():
 			return errs.WithContext(c.NoQuorum(), ctx.Err())
 		case ctx.Err() != nil:
 			return m.NoResponseError(ctx.Err())

@@ -132,3 +132,24 @@ func TestRelayKeepsItsConnectionToASlowOwner(t *testing.T) {
 		require.EqualValues(t, 2*len(calls), connects.Load(), "one main link and one slot link each")
 	})
 }
+
+// On a long path, a healthy cluster takes over an election timeout to acquire or hand over a slot.
+func TestSlowSlotIsNoOutageAtFirst(t *testing.T) {
+	const election = quorumlock.DefaultElectionTimeout
+	for deadline, isOutage := range map[time.Duration]bool{election * 3 / 2: false, election * 5 / 2: true} {
+		withPeerTap(t, func(t *testing.T, l *simtest.Links, tap *peerTap, order []uint64) {
+			simtest.Acquired(t, l.Node(order[0]), simtest.NameInSlot(0, 0))
+			c := simtest.WatchClient(t, l, nil, order[4])
+			defer c.Close()
+			tap.stalledUntil.Store(time.Now().Add(3 * election).UnixNano())
+			ctx, cancel := context.WithTimeout(t.Context(), deadline)
+			defer cancel()
+			acquire := simtest.InBackground(func() (*quorumlock.Hold, error) { return c.Acquire(ctx, simtest.NameInSlot(0, 1)) })
+			_, readErr := c.Describe(ctx, simtest.NameInSlot(0, 0))
+			for _, err := range []error{readErr, (<-acquire).Err} {
+				require.ErrorIs(t, err, context.DeadlineExceeded)
+				require.Equal(t, isOutage, errors.Is(err, quorumlock.ErrNoQuorum), "after %v: %v", deadline, err)
+			}
+		})
+	}
+}

@@ -94,6 +94,8 @@ type roleConfig struct {
 	// pipelineDefaultOpen lets acquires use the default session while it is being opened, which saves a round trip. The
 	// caller must then retry an acquire whose session ends before it was open.
 	pipelineDefaultOpen bool
+
+	strictInContact func() bool // in a slot, whether the strict tier has a quorum; otherwise nil
 }
 
 // New returns the session manager of a process that has a copy of the log. It sends nothing before Start is called.

@@ -32,20 +32,30 @@ func (m *Manager) NoResponseError(ctxErr error) error { return noResponseError(c
 // NoResponseError returns the error for a call to this group whose ctx ended before the response.
 func (g *Group) NoResponseError(ctxErr error) error { return noResponseError(ctxErr, []*Group{g}) }
 
+// ResponseTimeout returns how long a request may be unanswered before that counts as an outage. A live quorum elects a leader
+// and responds within an election timeout. Acquiring or handing over a slot takes over ten round trips, so a slot gets two
+// election timeouts, unless attempts to reach its owner have failed. The caller must not hold Manager.Mu.
+func (m *Manager) ResponseTimeout() time.Duration {
+	if m.strictInContact != nil && m.strictInContact() && m.outage.Load() == nil {
+		return 2 * m.ElectionTimeout
+	}
+	return m.ElectionTimeout
+}
+
 // unresponsive reports whether the group appears to be down: there is no contact with a quorum, or a proposal has not
-// been applied for an election timeout. A live quorum would have elected a leader and responded in that time.
+// been applied within ResponseTimeout.
 func (g *Group) unresponsive() bool {
 	if !g.manager.backend.InContact(g.Index) {
 		return true
 	}
-	m := g.manager
+	m, timeout := g.manager, g.manager.ResponseTimeout()
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	if !proc.IsClosed(g.registered) { // the pending proposal is this process's registration, sent at startup
-		return m.Uptime() >= m.ElectionTimeout
+		return m.Uptime() >= timeout
 	}
 	for _, b := range g.proposer.inFlight {
-		if m.Uptime()-b.createdAt >= m.ElectionTimeout {
+		if m.Uptime()-b.createdAt >= timeout {
 			return true
 		}
 	}

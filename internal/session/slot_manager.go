@@ -59,7 +59,7 @@ type SlotConfig struct {
 func NewSlot(e *proc.Env, parent *Manager, cfg SlotConfig, l SlotLink) *SlotManager {
 	m := &SlotManager{parent: parent, link: l, localReplica: cfg.Host}
 	m.RemoteManager = newRemote(e, Config{Groups: 1, Quotas: parent.quotas, OnJeopardy: parent.cfg.OnJeopardy}, l, roleConfig{
-		leasePolicy: m, wakePool: parent.wakePool,
+		leasePolicy: m, wakePool: parent.wakePool, strictInContact: parent.AllGroupsInContact,
 		// A process may have thousands of these managers, so none keeps an idle sender goroutine. One batch is in
 		// flight at a time, and it is sent on the caller's goroutine (inline), whatever its size. There is no
 		// batchBackoff, so a batch is never retransmitted on a timer: a link loses nothing until it breaks, and
