@@ -46,6 +46,7 @@ func (k *checker) noFalseOutage() {
 // healthyFor reports whether the cluster, the caller and the slot were well from the settling time before a call until its end.
 func (k *checker) healthyFor(c APICall) bool {
 	from, caller := c.From-settlingTime*k.Plan.Election, k.lives[c.Life]
+	from -= 4 * k.Plan.transferTime() // as in recoveryTime: a replica that receives a snapshot cannot serve
 	claim := &Claim{Life: c.Life, Name: c.Name, Slot: shard.SlotOf(c.Name)}
 	if caller.Ended != 0 && caller.Ended <= c.To || k.disturbed(claim, from, c.To, wallJump, badNames, slotMoved) {
 		return false
