@@ -95,7 +95,8 @@ test("the end of a session is news for all holds, unless a slot says so", async 
   const { client, script, called, use } = await serve(t);
   script.Acquire = [GRANT, NO_SESSION];
   const work = async ({ check }) => {
-    await Promise.all([use("fast/a"), called("KeepAlive")]);
+    // The failed claim is released in the background.
+    await Promise.all([use("fast/a"), called("KeepAlive"), called("Release", 2)]);
     assert.doesNotThrow(check);
     script.Release = [NO_SESSION];
     await assert.rejects(use("b"), LostError);

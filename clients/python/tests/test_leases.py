@@ -101,6 +101,7 @@ class LeaseTest(ServiceTest):
             self.use("fast/a")
             self.await_renewal()
             hold.check()
+            self.await_calls("Release", 2)  # the failed claim is released in the background
             self.script["Release"] = [NO_SESSION]
             self.assertRaises(LostError, self.use, "b")
             self.assertRaises(LostError, hold.check)
