@@ -15,9 +15,11 @@ const (
 )
 
 func (b *bench) cold(ctx context.Context) {
-	b.redisConnections(ctx, coldJob, amount{rate: b.plan.coldRate})
-	if b.has(quorumlockName) {
-		b.servicePhase(ctx, coldJob, "start", b.coldClients)
+	for round := range b.plan.rounds { // a single stall of a tenth of a second decides the p99 of one round
+		b.redisConnections(ctx, coldJob, amount{rate: b.plan.coldRate})
+		if b.has(quorumlockName) {
+			b.servicePhase(ctx, coldJob, fmt.Sprint("start-", round), b.coldClients)
+		}
 	}
 }
 

@@ -73,7 +73,7 @@ type rows struct {
 }
 
 // add notes one round of a row. The row's place is that of its first round, and
-// its values are the medians of all rounds. A value that is invalid in any round is
+// its values are the medians of all rounds, or the maximum for losses and errors. A value that is invalid in any round is
 // left out: the median of the remaining rounds would be biased.
 func (rs *rows) add(r row) {
 	if rs.rounds == nil {
@@ -95,6 +95,9 @@ func (rs *rows) add(r row) {
 		}
 		values[name] = append(values[name], r.Values[name])
 		kept.Values[name] = median(values[name])
+		if strings.HasSuffix(name, "_lost") || strings.HasSuffix(name, "errors") { // a median would hide a bad round
+			kept.Values[name] = slices.Max(values[name])
+		}
 		if slices.ContainsFunc(values[name], func(v float64) bool { return checkValue(name, v) != nil }) {
 			delete(kept.Values, name)
 		}
