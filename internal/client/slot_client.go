@@ -79,9 +79,8 @@ func (c *SlotClient) newManager(env *proc.Env) {
 }
 
 func (c *SlotClient) firstHandshake() handshake {
-	return handshake{
-		dial: c.cfg.Route.Dial, verify: c.verifyFirst, policy: firstConnectPolicy{electionTimeout: c.cfg.Parent.ElectionTimeout, scheduling: c.scheduling},
-	}
+	policy := firstSlotLinkPolicy{firstConnectPolicy{electionTimeout: c.cfg.Parent.ElectionTimeout, scheduling: c.scheduling}, c.cfg.Parent}
+	return handshake{dial: c.cfg.Route.Dial, verify: c.verifyFirst, policy: policy}
 }
 
 // reconnect implements clientHooks. It dials until the slot's current owner accepts the client.

@@ -22,7 +22,8 @@ import (
 // A peerTap counts and disturbs the fast tier's connections between replicas, at the dialing end.
 type peerTap struct {
 	frames, dials atomic.Int32
-	refuseMux     atomic.Bool  // an owner then takes no SlotOpen, like one of an earlier release
+	refuseMux     atomic.Bool // an owner then takes no SlotOpen, like one of an earlier release
+	refuseDials   atomic.Bool
 	stalledUntil  atomic.Int64 // in Unix nanoseconds; no frame is received earlier
 }
 
@@ -32,8 +33,11 @@ type tappedHost struct {
 }
 
 func (h tappedHost) Connect(ctx context.Context, to uint64) (raft.Stream, error) {
+	if h.tap.dials.Add(1); h.tap.refuseDials.Load() {
+		return nil, errors.New("connection refused")
+	}
 	s, err := h.Host.Connect(ctx, to)
-	if h.tap.dials.Add(1); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	return tappedStream{s, h.tap}, nil
