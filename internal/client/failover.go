@@ -61,8 +61,8 @@ func (firstConnectPolicy) isFatal(err error) bool {
 // reportOutage does nothing, since the caller gets the cause in its error.
 func (firstConnectPolicy) reportOutage(string) {}
 
-// firstSlotLinkPolicy is the retryPolicy for the first link to a slot. After an owner's crash, every client that calls its
-// slots retries until the takeover. So the backoff grows fourfold, and more under overload.
+// firstSlotLinkPolicy is the retryPolicy for a remote client's first link to a slot. After an owner's crash, every client that
+// calls its slots retries until the takeover. So the backoff grows fourfold, and more under overload.
 type firstSlotLinkPolicy struct {
 	firstConnectPolicy
 	parent *session.Manager
@@ -72,14 +72,14 @@ func (p firstSlotLinkPolicy) delay(usual time.Duration, attempts int, _ bool) ti
 	if attempts == 0 { // the slot may only have moved
 		return usual
 	}
-	return min(usual<<min(attempts, 4), p.electionTimeout/2) + overloadBackoff(p.parent)
+	return max(min(usual<<min(attempts, 4), p.electionTimeout/2), overloadBackoff(p.parent))
 }
 
-// overloadBackoff returns how much longer to wait between handshakes that no lock depends on. It is 0 unless this process is
-// starved, or its round trips have become slow.
+// overloadBackoff returns the least wait between handshakes that no lock depends on. It is 0 unless this process is
+// starved, or its round trips have become slow. With jitter, it stays below a slot's ResponseTimeout and its first lease.
 func overloadBackoff(m *session.Manager) time.Duration {
 	const roundTrips = 8
-	return min(roundTrips*m.CongestedRoundTrip()+m.Scheduling.Slack(handshakeWakeups), 2*m.ElectionTimeout)
+	return min(roundTrips*m.CongestedRoundTrip()+m.Scheduling.Slack(handshakeWakeups), m.ElectionTimeout)
 }
 
 // failoverPolicy is the retryPolicy for reconnects. It retries until the manager closes, and shortens its waits while a

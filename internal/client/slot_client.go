@@ -49,6 +49,7 @@ var discardLog = slog.New(slog.DiscardHandler)
 func NewSlotClient(cfg SlotConfig) *SlotClient {
 	c := &SlotClient{cfg: cfg}
 	c.Conn = newConn(cfg.Parent.Config, c)
+	c.retryNow = make(chan struct{}, 1)
 	// c.log receives only warnings about handshakes. Discard them, since a failed link matters only if a session is
 	// lost.
 	c.hello.WantsDormancy, c.log = true, discardLog
@@ -79,8 +80,12 @@ func (c *SlotClient) newManager(env *proc.Env) {
 }
 
 func (c *SlotClient) firstHandshake() handshake {
-	policy := firstSlotLinkPolicy{firstConnectPolicy{electionTimeout: c.cfg.Parent.ElectionTimeout, scheduling: c.scheduling}, c.cfg.Parent}
-	return handshake{dial: c.cfg.Route.Dial, verify: c.verifyFirst, policy: policy}
+	policy := firstConnectPolicy{electionTimeout: c.cfg.Parent.ElectionTimeout, scheduling: c.scheduling}
+	h := handshake{dial: c.cfg.Route.Dial, verify: c.verifyFirst, policy: policy}
+	if isRemote := c.cfg.Route.open != nil; isRemote { // a replica's first link may carry the renewals of lock-service sessions
+		h.policy = firstSlotLinkPolicy{policy, c.cfg.Parent}
+	}
+	return h
 }
 
 // reconnect implements clientHooks. It dials until the slot's current owner accepts the client.
@@ -343,3 +348,6 @@ func (c *SlotClient) Shutdown(ctx context.Context) error {
 	_, err := c.closeSessions(ctx, nil /* only a strict-tier client needs this hook */)
 	return errors.Join(err, c.Manager.Close())
 }
+
+// RetryNow ends the wait between two attempts to connect.
+func (c *SlotClient) RetryNow() { proc.Signal(c.retryNow) }

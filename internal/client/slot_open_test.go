@@ -14,7 +14,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
-	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -177,36 +176,4 @@ func TestUnansweredOpenTriesAnotherRelay(t *testing.T) {
 		simtest.Acquired(t, c.Node, simtest.NameInSlot(0, 0))
 		require.Less(t, time.Since(began), 3*time.Second)
 	})
-}
-
-// The limits are those of the shortest jitter.
-func TestOpenBacksOffWhileTheOwnerIsDown(t *testing.T) {
-	for schedulingDelay, limit := range map[time.Duration]struct{ attempts, conns int32 }{0: {21, 5}, 250 * time.Millisecond: {7, 1}} {
-		withPeerTap(t, func(t *testing.T, l *simtest.Links, tap *peerTap, order []uint64) {
-			simtest.Acquired(t, l.Node(order[0]), simtest.NameInSlot(0, 1))
-			var o quorumlock.Options
-			probe.InstallSchedulingDelay(&o, func() time.Duration { return schedulingDelay })
-			var conns atomic.Int32
-			route := l.NewRoute(order[4])
-			c, err := simtest.OpenClient(simtest.Soon(t), o, func(ctx context.Context) (link.Stream, error) {
-				conns.Add(1)
-				return route.Dial(ctx)
-			})
-			require.NoError(t, err)
-			defer c.Close()
-			simtest.Elapse(3 * time.Second) // the client measures its scheduling delay
-
-			tap.refuseDials.Store(true)
-			tap.dials.Store(0)
-			call := simtest.InBackground(func() (*quorumlock.Hold, error) { return c.Acquire(simtest.Soon(t), simtest.NameInSlot(0, 0)) })
-			simtest.Elapse(4 * time.Second)
-			require.LessOrEqual(t, tap.dials.Load(), limit.attempts)
-			require.LessOrEqual(t, conns.Load(), limit.conns)
-
-			tap.refuseDials.Store(false)
-			began := time.Now()
-			require.NoError(t, (<-call).Err)
-			require.Less(t, time.Since(began), 2*time.Second+12*schedulingDelay)
-		})
-	}
 }

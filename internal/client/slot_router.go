@@ -112,7 +112,7 @@ func (sr *slotRouter) usableLocked(owner uint64) (usable []*muxConn) {
 // Successive attempts rotate through the connections and then dial the next address, because a relay may be unable to
 // reach the owner.
 func (sr *slotRouter) choose(d *slotDialer) *muxConn {
-	dialBackoff := 4 * overloadBackoff(sr.client.Manager.Manager) // a connection costs several handshakes
+	dialBackoff := 4 * overloadBackoff(sr.client.Manager.Manager) // at most about as long as a takeover
 	sr.mu.Lock()
 	defer sr.mu.Unlock()
 	r := &sr.routes[d.hello.Slot]
@@ -149,14 +149,14 @@ func (sr *slotRouter) chooseForOpen(slot int) *muxConn {
 }
 
 // mayDialLocked reports whether a link may dial a connection of its own although another is open. A link that replaces
-// one always may, since locks may depend on it. First links share a budget of one dial per election timeout and extraWait:
-// they fail mostly for lack of an owner or of CPU, and thousands of dials would make that worse. The caller must hold sr.mu.
+// one always may, since locks may depend on it. First links share a budget of one dial per election timeout: they fail
+// mostly for lack of an owner or of CPU, and thousands of dials would make that worse. The caller must hold sr.mu.
 func (sr *slotRouter) mayDialLocked(d *slotDialer, extraWait time.Duration) bool {
 	m := sr.client.Manager
 	if d.welcomed {
 		return true
 	}
-	if m.Uptime() < max(sr.nextSpareDial, d.createdAt+m.ElectionTimeout/4)+extraWait {
+	if m.Uptime() < max(sr.nextSpareDial, d.createdAt+m.ElectionTimeout/4+extraWait) {
 		return false
 	}
 	sr.nextSpareDial = m.Uptime() + m.ElectionTimeout

@@ -72,6 +72,7 @@ func (t *Tier) closeClient(ctx context.Context, slot int) error {
 		return nil
 	}
 	defer c.Manager.Close()
+	c.RetryNow() // the owner may have granted an unanswered open
 	released := func() bool {
 		holds, waits := c.Manager.InUse()
 		return holds+waits == 0 || c.Manager.ID() == protocol.ProvisionalID // no owner has answered, so no caller has a lock

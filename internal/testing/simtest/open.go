@@ -62,10 +62,13 @@ func (s *Sim) OpenAll(t testing.TB) map[uint64]*quorumlock.Node {
 }
 
 // OpenAllWrapped is OpenAll with each replica's host passed through wrap. The nodes are closed when the test ends.
-func (s *Sim) OpenAllWrapped(t testing.TB, wrap func(raft.Host) raft.Host) map[uint64]*quorumlock.Node {
+func (s *Sim) OpenAllWrapped(t testing.TB, wrap func(raft.Host) raft.Host, changes ...func(*quorumlock.Options)) map[uint64]*quorumlock.Node {
 	nodes := make(map[uint64]*quorumlock.Node)
 	for _, id := range s.IDs() {
 		o := s.Options(id)
+		for _, change := range changes {
+			change(&o)
+		}
 		probe.InstallEngine(&o, func(replica uint64, zone string, level byte, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity) {
 			host, who := s.OpenReplica(replica, zone, level, m, ev)
 			return wrap(host), who
