@@ -118,11 +118,15 @@ type holdReader struct {
 
 // addLock records the lock's running delays, and for each holder its lease beyond grace and its time limits.
 func (r *holdReader) addLock(lock *queue.Queue, grace time.Duration) {
+	var elapsed time.Duration // of a lock delay, at the end of the grace period
+	if strings.HasPrefix(lock.Name, shard.OwnershipLockPrefix) && !isMarker(lock.Name) {
+		elapsed = grace // a slot's delay counts from its owner's last renewal, not from the loss
+	}
 	for _, d := range lock.Delays() {
-		r.running[d.ID] = wire.NamedDelay{Name: lock.Name, For: d.For}
+		r.running[d.ID] = wire.NamedDelay{Name: lock.Name, For: max(d.For-elapsed, 0)}
 	}
 	for holder := range lock.Holders() {
-		process, delay := "", holderDelay(holder)
+		process, delay := "", max(holderDelay(holder)-elapsed, 0)
 		if p := r.head.Registry.Process(holder.Session.Replica, holder.Session.Epoch); wire.IsEnrolledClient(p) {
 			process = ProcessOfKey(p.Key)
 		}

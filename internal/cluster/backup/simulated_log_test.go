@@ -20,6 +20,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
@@ -474,4 +475,23 @@ func TestNobodyJoinsBeforeAllIsRestored(t *testing.T) {
 // captureBackup writes a backup straight to w, without the spool file of Admin.Backup.
 func captureBackup(ctx context.Context, n *quorumlock.Node, w io.Writer) error {
 	return backup.Capture(ctx, probe.Parts(n).Local, w)
+}
+
+func TestGracePeriodCountsTowardsTheDelayOfASlot(t *testing.T) {
+	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+		simtest.AwaitFeatureLevel(t, nodes, wire.Version)
+		simtest.Acquired(t, nodes[1], simtest.NameInSlot(0, 0))
+		_, err := nodes[1].Acquire(simtest.Soon(t), "job", quorumlock.LockDelay(time.Second))
+		require.NoError(t, err)
+		var file bytes.Buffer
+		require.NoError(t, nodes[1].Admin().Backup(simtest.Soon(t), &file))
+		delays := func(grace time.Duration) map[string]time.Duration {
+			var c backup.Carryover
+			require.NoError(t, c.AddBackup(bytes.NewReader(file.Bytes()), grace))
+			return c.Holds[""]
+		}
+		require.Equal(t, map[string]time.Duration{"job": time.Second}, delays(10*time.Second))
+		const ownerTTL, slotDelay, grace = 5 * time.Second, 4 * time.Second, time.Second
+		require.Equal(t, ownerTTL-grace+slotDelay-grace, delays(grace)[shard.SlotName(0)])
+	})
 }
