@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -151,4 +152,24 @@ func TestNumbersMustFitTheSession(t *testing.T) {
 			require.ErrorIs(s.T, s.At(2).ReleaseClaim(s.Ctx, id, c, 0), quorumlock.ErrInvalid)
 		}
 	})
+}
+
+func TestEndOfAProxySessionIsNotThatOfTheSession(t *testing.T) {
+	for number, want := range []error{lockservice.ErrPossibleDuplicate, link.ErrClaimEnded} {
+		simtest.RunService(t, 2, func(s *simtest.Service) {
+			const name = "fast/job"
+			t, id := s.T, s.Session("worker", number != 0)
+			s.Hold(name)
+			answer, _ := s.Aside(2, id, name, uint64(number), time.Hour)
+			info, err := s.Nodes[1].Describe(s.Ctx, name)
+			require.NoError(t, err)
+			require.NoError(t, s.Nodes[1].Admin().ForceClose(s.Ctx, info.Waiters[0].Session, quorumlock.Audit{By: "operator", Reason: "test"}))
+			require.ErrorIs(t, (<-answer).Err, want)
+
+			answer, _ = s.Aside(2, id, name, uint64(2*number), time.Hour)
+			require.Empty(t, answer)
+			require.NoError(t, s.At(3).Close(s.Ctx, id))
+			require.ErrorIs(t, (<-answer).Err, quorumlock.ErrSessionExpired)
+		})
+	}
 }

@@ -97,6 +97,21 @@ func (c *SlotCall) CallLocal(ctx context.Context, owner *Slot) bool {
 	return ok
 }
 
+// proxyEndedError returns the error of an acquire whose proxy session has ended. ErrSessionExpired would tell the caller that
+// all its locks are lost, so it is only for a session that has ended in the strict tier too.
+func (c *SlotCall) proxyEndedError(ctx context.Context) error {
+	if err := c.srv.groups[0].ReadBarrier(ctx); err != nil {
+		return err
+	}
+	switch id := c.session.id; {
+	case !c.srv.groups[0].HasSessions(id.Replica, id.Epoch):
+		return errUnknownSession
+	case c.session.numbered:
+		return errClaimEnded(c.query.Lock, c.query.Number)
+	}
+	return ErrPossibleDuplicate
+}
+
 // forwardToSlot forwards a call to the owner of a slot, and converts the response. arrived is as in SlotCall.
 func (rt router) forwardToSlot(
 	ctx context.Context, slot int, s serviceSession, secret string, arrived time.Duration, q protocol.ServiceQuery,
@@ -123,6 +138,8 @@ func (rt router) forwardToSlot(
 		err = ErrPossibleDuplicate
 	case resp.Cause == lockfsm.CauseRequestEnded: // the claim (lock request) with this number was already released or canceled
 		err = errClaimEnded(q.Lock, q.Number)
+	case resp.Cause != 0 && q.Op == wire.AcquireWithOptions && errors.Is(machine.ErrorOf(resp.Cause), errs.ErrSessionExpired):
+		err = c.proxyEndedError(ctx)
 	case resp.Cause != 0:
 		err = fmt.Errorf("%s %q: %w", q.Op, q.Lock, machine.ErrorOf(resp.Cause))
 	case q.Op == wire.AcquireWithOptions:
