@@ -1,7 +1,9 @@
 package client_test
 
 import (
+	"bytes"
 	"context"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -101,5 +103,32 @@ func TestStarvedReplicaRetriesItsFirstLinkAtOnce(t *testing.T) {
 		began := time.Now()
 		simtest.Acquired(t, nodes[order[4]], simtest.NameInSlot(0, 0))
 		require.Less(t, time.Since(began), quorumlock.DefaultElectionTimeout/2)
+	})
+}
+
+func TestNoBackoffAfterTheWelcomeOfANewTable(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		order := simtest.SlotOrder(l.Node(1), 0)
+		var mu sync.Mutex
+		var welcomes []time.Time
+		c, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{}, rewriting(func(frame []byte) []byte {
+			if bytes.Contains(frame, []byte(`"Groups":1`)) {
+				mu.Lock()
+				defer mu.Unlock()
+				welcomes = append(welcomes, time.Now())
+			}
+			return frame
+		})(l.NewRoute(order[4]).Dial))
+		require.NoError(t, err)
+		defer c.Close()
+		h := simtest.Acquired(t, c, simtest.NameInSlot(0, 0))
+		s.Cut(order[0])
+		require.NoError(t, l.Node(order[0]).Close())
+		<-h.Done()
+		simtest.Acquired(t, c, simtest.NameInSlot(0, 0))
+		mu.Lock()
+		defer mu.Unlock()
+		require.Len(t, welcomes, 3, "of the strict tier, of the new table, and of the new client in it")
+		require.Zero(t, welcomes[2].Sub(welcomes[1]))
 	})
 }

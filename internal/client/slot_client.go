@@ -133,6 +133,7 @@ func (c *SlotClient) verifyNext(stream link.Stream, w *protocol.Welcome) error {
 	}
 	if table != c.tableName {
 		c.tableName, c.sessionsLost, c.hello.Client, c.hello.Secret = table, true, 0, newSecret()
+		c.RetryNow() // the new owner responds, so the backoff has no purpose
 		return errClusterChanged
 	}
 	return c.checkKnowsIncarnation(w)
