@@ -24,11 +24,19 @@ func (k *checker) cronRunsAreMadeUp() {
 		}
 		for _, r := range j.Reports {
 			isReplaced := slices.ContainsFunc(j.Planned, func(later moment) bool { return r.Last < later && later <= r.At+r.Lead })
-			if r.IsSkip && !isReplaced && (j.AtLeastOnce || !k.foundedBetween(r.Last, r.At)) {
+			if r.IsSkip && !isReplaced && (j.AtLeastOnce || !k.foundedBetween(r.Last, r.At) && !k.predatesJob(j, r)) {
 				k.report("%s: no reason for %+v", j.Name, r)
 			}
 		}
 	}
+}
+
+// predatesJob reports whether r is of a run before its process called election.Cron, in a cluster that has not run the job yet.
+// The job may be new then, so that process leaves the run to the older ones.
+func (k *checker) predatesJob(j *CronJob, r CronReport) bool {
+	return r.Last <= r.Began && !slices.ContainsFunc(j.Attempts, func(a *CronAttempt) bool {
+		return a.From < r.At && !k.foundedBetween(a.From, r.At)
+	})
 }
 
 // cronMissesAreReported: each run succeeds or is reported, if a cluster or a process has known the job before and after it.

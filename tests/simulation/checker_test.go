@@ -332,6 +332,11 @@ var badHistories = []struct {
 		s.cronJob(20, 40).Reports = []CronReport{{At: at(70), First: at(60), Last: at(60), IsSkip: true}}
 		return func() { s.Foundings = []moment{at(55)} }
 	}},
+	{"cron runs are made up", "a late process skips a run of a known job", func(s sketch) func() {
+		j := s.cronJob(20, 40)
+		j.Reports = []CronReport{{Began: at(65), At: at(70), First: at(60), Last: at(60), IsSkip: true}}
+		return func() { s.Foundings = []moment{at(45)} }
+	}},
 	{"cron runs are made up", "not repeated", func(s sketch) func() {
 		j := s.cronJob(20, 40)
 		j.AtLeastOnce, j.Reports = true, []CronReport{{At: at(70), First: at(60), Last: at(60)}}

@@ -33,6 +33,7 @@ type CronAttempt struct {
 
 // A CronReport is a log record of failed or skipped runs.
 type CronReport struct {
+	Began           moment // of the call of election.Cron
 	Life            string
 	At, First, Last moment
 	IsSkip          bool
@@ -88,14 +89,15 @@ func (w *fleet) awaitCronJobs() {
 
 func (w *fleet) startCronJobs(l *life) {
 	for _, j := range w.history.CronJobs {
-		l.jobs.Go((&cronCaller{w.newWorker(l, newDice(w.Seed, l.Name+j.Name)), j}).call)
+		l.jobs.Go((&cronCaller{w.newWorker(l, newDice(w.Seed, l.Name+j.Name)), j, w.now()}).call)
 	}
 }
 
 // A cronCaller is the schedule, the function and the log handler of one call of election.Cron.
 type cronCaller struct {
 	*worker
-	job *CronJob
+	job   *CronJob
+	began moment
 }
 
 func (c *cronCaller) call() {
@@ -148,7 +150,7 @@ func (c *cronCaller) WithAttrs([]slog.Attr) slog.Handler           { return c }
 func (c *cronCaller) WithGroup(string) slog.Handler                { return c }
 
 func (c *cronCaller) Handle(_ context.Context, record slog.Record) error {
-	r := CronReport{Life: c.life.Name, At: c.now(), IsSkip: record.Message == "runs skipped"}
+	r := CronReport{Life: c.life.Name, At: c.now(), Began: c.began, IsSkip: record.Message == "runs skipped"}
 	if lead := time.Until(c.life.process.clock.Now()); r.IsSkip && lead > 0 {
 		if s := c.life.node.Status(); s.Health.Voters == 1 && !strings.Contains(strings.Join(s.Warnings, "\n"), "most instances'") {
 			r.Lead = lead
