@@ -51,15 +51,13 @@ func (m *SlotManager) maybeGoDormantLocked() bool {
 // idleLocked reports whether the client has no lock request and nothing in flight. m.group holds the client's state for
 // the slot, as it would for a Raft group.
 func (m *SlotManager) idleLocked() bool {
-	if len(m.group.proposer.inFlight) > 0 || !m.group.proposer.empty() || len(m.group.calls.pending) > 0 || m.renewalPendingLocked() || !m.group.IsReady() {
-		return false
-	}
-	for _, s := range m.group.sessions {
+	g := m.group
+	for _, s := range g.sessions { // first, since it decides at each renewal of a holder
 		if s.state != sessionOpen || s.requests.len() > 0 {
 			return false
 		}
 	}
-	return true
+	return len(g.proposer.inFlight) == 0 && g.proposer.empty() && len(g.calls.pending) == 0 && !m.renewalPendingLocked() && g.IsReady()
 }
 
 // HoldsOrWaits reports whether the client has a hold or a place in a queue, which it would lose if its local lease

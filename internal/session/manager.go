@@ -114,10 +114,11 @@ func newManager(e *proc.Env, cfg Config, b Backend, role roleConfig) *Manager {
 	m := &Manager{
 		Env: e, roleConfig: role, cfg: cfg, backend: b, quotas: cfg.Quotas, tokenPacer: tokenPacer{clk: e.Clock},
 		sessions:    make(map[uint64]*Session),
-		work:        make(chan *Group, role.sending.senderPoolSize),
-		renewWake:   make(chan struct{}, 1),
 		started:     make(chan struct{}),
 		idleSenders: role.sending.senderPoolSize,
+	}
+	if isSlot := role.strictInContact != nil; !isSlot { // a slot has neither idle senders nor a renewLoop
+		m.work, m.renewWake = make(chan *Group, role.sending.senderPoolSize), make(chan struct{}, 1)
 	}
 	for i := range cfg.Groups {
 		m.groups = append(m.groups, newGroup(m, i))
