@@ -37,18 +37,20 @@ type holdStep struct {
 
 func (b *bench) hold(ctx context.Context) {
 	locks := locksPerClient * b.plan.clients
-	b.holdSteps(ctx, holdJob, b.plan.hold, holdStep{strictOnly, locks, 0, takeLimit}, holdStep{bothTiers, locks, 1, takeLimit})
+	for round := range b.plan.rounds {
+		b.holdSteps(ctx, holdJob, round, b.plan.hold, holdStep{strictOnly, locks, 0, takeLimit}, holdStep{bothTiers, locks, 1, takeLimit})
+	}
 }
 
 func (b *bench) holdMany(ctx context.Context) {
-	b.holdSteps(ctx, holdManyJob, 2*b.plan.hold, holdStep{bothTiers, b.plan.kept, fastShare, 2 * takeLimit})
+	b.holdSteps(ctx, holdManyJob, 0 /* round */, 2*b.plan.hold, holdStep{bothTiers, b.plan.kept, fastShare, 2 * takeLimit})
 }
 
-func (b *bench) holdSteps(ctx context.Context, job string, idle time.Duration, steps ...holdStep) {
+func (b *bench) holdSteps(ctx context.Context, job string, round int, idle time.Duration, steps ...holdStep) {
 	if !b.has(quorumlockName) {
 		return
 	}
-	b.servicePhase(ctx, job, "idle", func(ctx context.Context, c *cluster) error {
+	b.servicePhase(ctx, job, fmt.Sprint("idle-", round), func(ctx context.Context, c *cluster) error {
 		clients, err := b.gather(ctx, c, clientsName, "clients-"+job+"-", b.plan.clients)
 		if err != nil {
 			return err

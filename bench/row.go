@@ -95,7 +95,7 @@ func (rs *rows) add(r row) {
 		}
 		values[name] = append(values[name], r.Values[name])
 		kept.Values[name] = median(values[name])
-		if strings.HasSuffix(name, "_lost") || strings.HasSuffix(name, "errors") { // a median would hide a bad round
+		if strings.HasSuffix(name, "_lost") || strings.HasSuffix(name, "errors") || name == "locks_not_taken" { // a median would hide a bad round
 			kept.Values[name] = slices.Max(values[name])
 		}
 		if slices.ContainsFunc(values[name], func(v float64) bool { return checkValue(name, v) != nil }) {

@@ -98,7 +98,7 @@ func TestNamesAreOfOneLengthAndDiffer(t *testing.T) {
 func TestOneBadRoundShowsItsLosses(t *testing.T) {
 	var rs rows
 	for _, v := range []float64{0, 7, 0} {
-		rs.add(row{Job: coldJob, Values: map[string]float64{"sessions_lost": v, "warm_up_errors": v}})
+		rs.add(row{Job: coldJob, Values: map[string]float64{"sessions_lost": v, "warm_up_errors": v, "locks_not_taken": v}})
 	}
-	require.Equal(t, map[string]float64{"sessions_lost": 7, "warm_up_errors": 7}, rs.list[0].Values)
+	require.Equal(t, map[string]float64{"sessions_lost": 7, "warm_up_errors": 7, "locks_not_taken": 7}, rs.list[0].Values)
 }
