@@ -8,7 +8,6 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -155,7 +154,7 @@ func TestNumbersMustFitTheSession(t *testing.T) {
 }
 
 func TestEndOfAProxySessionIsNotThatOfTheSession(t *testing.T) {
-	for number, want := range []error{lockservice.ErrPossibleDuplicate, link.ErrClaimEnded} {
+	for number, want := range []error{quorumlock.ErrNoQuorum, link.ErrClaimEnded} {
 		simtest.RunService(t, 2, func(s *simtest.Service) {
 			const name = "fast/job"
 			t, id := s.T, s.Session("worker", number != 0)

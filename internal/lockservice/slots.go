@@ -109,7 +109,8 @@ func (c *SlotCall) proxyEndedError(ctx context.Context) error {
 	case c.session.numbered:
 		return errClaimEnded(c.query.Lock, c.query.Number)
 	}
-	return ErrPossibleDuplicate
+	// Callers retry after ErrNoQuorum, which is also what Go clients get when a slot loses their locks.
+	return fmt.Errorf("acquire %q: %w: the session is open, but its claims in this slot of the fast tier have ended: retry", c.query.Lock, errs.ErrNoQuorum)
 }
 
 // forwardToSlot forwards a call to the owner of a slot, and converts the response. arrived is as in SlotCall.

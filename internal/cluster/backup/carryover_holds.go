@@ -120,7 +120,9 @@ type holdReader struct {
 func (r *holdReader) addLock(lock *queue.Queue, grace time.Duration) {
 	var elapsed time.Duration // of a lock delay, at the end of the grace period
 	if strings.HasPrefix(lock.Name, shard.OwnershipLockPrefix) && !isMarker(lock.Name) {
-		elapsed = grace // a slot's delay counts from its owner's last renewal, not from the loss
+		// A slot's delay counts from its owner's last renewal, not from the loss. If this founding fails, the next may have
+		// the shortest grace period.
+		elapsed = min(grace, limits.DefaultSessionTTL)
 	}
 	for _, d := range lock.Delays() {
 		r.running[d.ID] = wire.NamedDelay{Name: lock.Name, For: max(d.For-elapsed, 0)}
