@@ -1,6 +1,9 @@
 package simulation
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // cronRunsAreExclusive: the attempts of a job do not overlap, their tokens grow, and only AtLeastOnce repeats a run.
 func (k *checker) cronRunsAreExclusive() {
@@ -31,11 +34,12 @@ func (k *checker) cronRunsAreMadeUp() {
 	}
 }
 
-// predatesJob reports whether r is of a run before its process called election.Cron, in a cluster that has not run the job yet.
+// predatesJob reports whether r is of one run before its process called election.Cron, in a young cluster that has not run the job.
 // The job may be new then, so that process leaves the run to the older ones.
 func (k *checker) predatesJob(j *CronJob, r CronReport) bool {
-	return r.Last <= r.Began && !slices.ContainsFunc(j.Attempts, func(a *CronAttempt) bool {
-		return a.From < r.At && !k.foundedBetween(a.From, r.At)
+	return r.First == r.Last && r.Last <= r.Began && slices.ContainsFunc(k.Foundings, func(at moment) bool {
+		return at <= r.Last && r.Began < at+k.Plan.TTL+10*time.Minute &&
+			!slices.ContainsFunc(j.Attempts, func(a *CronAttempt) bool { return at <= a.From && a.From < r.At })
 	})
 }
 

@@ -334,6 +334,7 @@ var badHistories = []struct {
 	}},
 	{"cron runs are made up", "a late process skips a run of a known job", func(s sketch) func() {
 		j := s.cronJob(20, 40)
+		s.Foundings = []moment{at(5)}
 		j.Reports = []CronReport{{Began: at(65), At: at(70), First: at(60), Last: at(60), IsSkip: true}}
 		return func() { s.Foundings = []moment{at(45)} }
 	}},

@@ -144,6 +144,8 @@ func (w *fleet) probeInstances() {
 			names := []string{l.Name, quorumlock.FastPrefix + l.Name}
 			if !wasMisled { // an instance that has missed a founding cannot free what a directory says of it
 				names = append(names, hourPrefix+l.Name)
+			} else if l.Kind == kindClient {
+				pause(w.ctx, w.TTL) // it stays with a cluster that has yielded until its lease ends, and no grace period covers that
 			}
 			for _, name := range names {
 				k.lock([]string{name}, Terms{Mode: quorumlock.ModeExclusive, Wait: 2 * w.TTL, Probe: true}, time.Millisecond)

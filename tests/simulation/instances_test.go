@@ -88,9 +88,6 @@ func playInstances(t *testing.T, p *Plan) *History {
 		}
 		dismiss()
 		operator.Wait()
-		if p.has(clients) && slices.ContainsFunc(read(w.world, &h.Faults), func(f *Fault) bool { return f.Kind == misledFounding }) {
-			pause(w.ctx, p.TTL) // a client stays with a cluster that has yielded until its lease ends, and no grace period covers that
-		}
 		w.probeInstances()
 		w.awaitCronJobs()
 		w.closeAll(cancel)
