@@ -56,7 +56,9 @@ func (k *checker) cronMissesAreReported() {
 
 func (k *checker) canKnowOf(j *CronJob, planned moment) bool {
 	return slices.ContainsFunc(j.Attempts, func(after *CronAttempt) bool {
-		return after.Planned > planned && (k.lives[after.Life].Begun < planned && k.lives[after.Life].Kind == kindInstance ||
+		// A process dates its start by its monotonic clock, since the wall clock may have been set.
+		hadBegun := k.Plan.atMost(after.From-planned) < after.From-k.lives[after.Life].Begun
+		return after.Planned > planned && (hadBegun && k.lives[after.Life].Kind == kindInstance ||
 			slices.ContainsFunc(j.Attempts, func(before *CronAttempt) bool {
 				return before.Planned <= planned && !k.foundedBetween(before.From, after.From)
 			}))
