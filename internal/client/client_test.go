@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -417,19 +418,26 @@ func TestClientLooksAfterItsShortestSession(t *testing.T) {
 // One of several groups has forgotten a client, and the others have not yet. It waits for them without storming the
 // replicas, and then begins anew.
 func TestClientForgottenByOneGroup(t *testing.T) {
+	t.Run("the first", func(t *testing.T) { testClientForgottenBy(t, 0) })
+	t.Run("the last", func(t *testing.T) { testClientForgottenBy(t, 2) })
+}
+
+func testClientForgottenBy(t *testing.T, group int) {
 	simtest.RunWithClientsOf(t, 3, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		c := client()
 		before := c.Status().ReplicaID
 		l.Cut()
-		others := s.All(3)[1:]
+		others := slices.Delete(slices.Clone(s.All(3)), group, group+1)
 		for _, own := range others {
-			own.Cut(1, 2, 3)
+			own.Alter(func() { own.Replicas[1].Cut, own.Replicas[2].Cut, own.Replicas[3].Cut = true, true, true }) // the first group's Cut affects all
 		}
 		simtest.Elapse(quorumlock.DefaultSessionTTL)
 		for _, own := range others {
 			own.Heal() // a new leader gives everybody a whole lease
 		}
 		l.Cut(1, 2, 3, 4, 5)
+		simtest.Elapse(quorumlock.DefaultSessionTTL / 2)
+		require.Contains(t, c.Status().Health.Summary, "expired in one Raft group")
 		h, err := c.AcquireAll(simtest.Soon(t), []string{"a", "b", "c", "d", "e", "f", "g", "h"})
 		require.NoError(t, err)
 		require.NotEqual(t, before, c.Status().ReplicaID)

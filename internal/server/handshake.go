@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -136,10 +137,18 @@ func (cc *clientConn) enroll() (id sessions.ID, err error) {
 		if err == nil && idInGroup != id {
 			// One of the two groups has expired the client and registered it anew. The other still has the old ID, and
 			// is about to expire it.
-			return errClientExpired
+			return errPartlyExpired
 		}
 		return err
 	})
+}
+
+// errPartlyExpired has the form of an outage, so that clients of all releases back off and show its text to their callers.
+var errPartlyExpired = fmt.Errorf("%w: this client has expired in one Raft group, and must wait until it expires in the others", errs.ErrNoQuorum)
+
+func (g *serverGroup) refusesNumber(client uint64) (refuses bool) {
+	g.Machine.View(func(state lockfsm.View) { refuses = state.IsStaleClientNumber(client) })
+	return refuses
 }
 
 // enrollInGroup returns the client's ID in one group. If the group does not know the client, it is registered under the
@@ -154,6 +163,8 @@ func (cc *clientConn) enrollInGroup(g *serverGroup, assigned sessions.ID, deadli
 		case g.FeatureLevel() < protocol.LevelForClients:
 			return id, fmt.Errorf("%w: the cluster has feature level %d, and clients need %d: upgrade all replicas",
 				errs.ErrFormat, g.FeatureLevel(), protocol.LevelForClients)
+		case !assigned.IsZero() && g.refusesNumber(assigned.Replica):
+			return id, errPartlyExpired
 		case srv.Uptime() > deadline:
 			return id, srv.local.NoQuorum()
 		}

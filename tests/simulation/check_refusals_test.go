@@ -37,6 +37,9 @@ func (k *checker) noFalseOutage() {
 		if i := slices.IndexFunc(k.Claims, func(h *Claim) bool { return h.Outcome == lost && h.Life == c.Life && h.Err == c.Err }); i >= 0 {
 			c.From = min(c.From, k.Claims[i].Until)
 		}
+		if strings.Contains(c.Err, "expired in one Raft group") { // a new leader of another group gives the client a whole lease
+			c.From -= k.Plan.longestTTL()
+		}
 		if k.healthyFor(c) {
 			k.report("%v", c)
 		}

@@ -543,6 +543,12 @@ var badHistories = []struct {
 		s.Calls = []APICall{{Life: string(kindClient), From: at(7.1), To: at(8), NoQuorum: true}}
 		return func() { s.Calls[0].From = at(6.9) }
 	}},
+	{"no false outage", "groups disagree on a client for longer than its TTL", func(s sketch) func() {
+		s.fault(cut, 1, 5)
+		from := at(7.1) + s.Plan.longestTTL()
+		s.Calls = []APICall{{Life: string(kindClient), From: from, To: from, NoQuorum: true, Err: "expired in one Raft group"}}
+		return func() { s.Calls[0].From -= at(.2) }
+	}},
 	{"no false outage", "ErrNoQuorum that repeats no earlier loss", func(s sketch) func() {
 		s.fault(cut, 1, 5)
 		c := s.hold(kindClient, "a", 1, 1, 4)

@@ -44,6 +44,11 @@ func (f *FSM) registerClient(c *wire.Command, epoch uint64) {
 	f.emit(e)
 }
 
+// IsStaleClientNumber reports whether a number is not registered, and never can be.
+func (v View) IsStaleClientNumber(number uint64) bool {
+	return number <= v.f.clientAllocator.HighestRemoved && v.f.registry.Present(number).IsZero()
+}
+
 // isLiveClient reports whether id belongs to a client that is in the registry.
 func (f *FSM) isLiveClient(id sessions.ID) bool {
 	return wire.IsEnrolledClient(f.registry.Process(id.Replica, id.Epoch))
