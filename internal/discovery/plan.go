@@ -118,8 +118,10 @@ func (s situation) voteChanges() (steps []step) {
 	silent := unwanted.filter(func(m instanceInfo) bool { return m.silent })
 	missing := wanted.filter(func(m instanceInfo) bool { return !m.voting && len(voters) < limits.MaxVoters })
 	isOverdue := unwanted.has(func(m instanceInfo) bool { return m.overdue })
+	// A new leader may have no report of a voter. It then passes for proven, but must not justify more votes for newcomers.
+	isUncertain := missing.has(instanceInfo.isNewcomer) && wanted.has(func(m instanceInfo) bool { return m.age == 0 })
 	// Only a loss of votes, or of the proven quorum, is worth waiting for a better choice.
-	waits := s.isUnsettled() && !s.overdue && !isOverdue && (len(wanted) < len(voters) || !wanted.has(instanceInfo.isProven))
+	waits := s.isUnsettled() && !s.overdue && !isOverdue && (len(wanted) < len(voters) || !wanted.has(instanceInfo.isProven) || isUncertain)
 	switch {
 	case len(silent) > 0 && (!waits || len(voters)%2 == 0): // first, since the others may be needed for the quorum until then
 		return []step{{stepRemove, silent[0].id, silent[0].address, "it is silent"}}

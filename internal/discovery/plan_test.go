@@ -42,6 +42,7 @@ func TestPlan(t *testing.T) {
 		{"nor does the fourth", situation{members: all{voter, voter, voter, ready}}, nil},
 		{"unless its release needs one", situation{members: all{voter, {caughtUp: true, needsVote: true}}}, on(stepPromote, 2)},
 		{"newcomers get no majority", situation{members: all{voter, young(ready), young(ready)}}, nil},
+		{"nor beside a voter of unknown age", situation{members: all{voter, voter, {voting: true, caughtUp: true, suspect: true}, young(ready), young(ready)}}, nil},
 		{"unless a proven one was killed", situation{members: all{voter, young(ready), young(ready)}, killed: 1}, on(stepPromote, 2)},
 		{"which gives them only two votes", situation{members: all{voter, young(voter), young(voter), young(ready), young(ready)}, killed: 1}, nil},
 		{"equals are no newcomers", situation{members: all{young(voter), young(ready), young(ready)}}, on(stepPromote, 2)},
