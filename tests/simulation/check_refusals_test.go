@@ -19,7 +19,8 @@ func (k *checker) noOverload() {
 	for _, c := range k.Calls {
 		// A starved process has a real queue. The fault of a mild delay is that it moves slots.
 		isStarved := func(f *Fault) bool {
-			return (f.Kind == starve || f.Kind == throttle || f.Kind == moveSlots && strings.Contains(f.Note, " waits ")) && f.From <= c.To && c.From <= f.To
+			return (f.Kind == starve || f.Kind == throttle || f.Kind == moveSlots && strings.Contains(f.Note, " waits ")) &&
+				f.From <= c.To && c.From <= f.To+settlingTime*k.Plan.Election // the caller learns of its end from later batches
 		}
 		if c.Overload && !slices.ContainsFunc(k.Faults, isStarved) {
 			k.report("%v", c)

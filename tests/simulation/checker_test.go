@@ -538,6 +538,11 @@ var badHistories = []struct {
 		s.Calls = []APICall{{Life: string(kindClient), From: at(2), To: at(2), Overload: true}}
 		return func() { s.Calls[0].Overload = false }
 	}},
+	{"no overload", "ErrBusy long after a starvation", func(s sketch) func() {
+		s.fault(starve, 1, 5)
+		s.Calls = []APICall{{Life: string(kindClient), From: at(7.1), To: at(8), Overload: true}}
+		return func() { s.Calls[0].From = at(6.9) }
+	}},
 	{"no false outage", "ErrNoQuorum after the settling time", func(s sketch) func() {
 		s.fault(cut, 1, 5)
 		s.Calls = []APICall{{Life: string(kindClient), From: at(7.1), To: at(8), NoQuorum: true}}

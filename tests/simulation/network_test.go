@@ -65,7 +65,9 @@ func (w *realPlatform) disturbNames(e Event, d dice) {
 	w.finish(f, hanging)
 	pause(w.ctx, hanging)
 	w.note(func() {
-		if i := slices.IndexFunc(w.history.Runs, func(r *Run) bool { return r.Cluster >= 0 && r.Begun > f.From-w.aftermath() }); i >= 0 {
+		if i := slices.IndexFunc(w.history.Faults, func(u *Fault) bool { return u.Kind == unresolved && u.To > f.From }); i >= 0 {
+			w.history.Faults[i].To = f.To + w.aftermath() // there was no time for a lookup between the two faults
+		} else if i := slices.IndexFunc(w.history.Runs, func(r *Run) bool { return r.Cluster >= 0 && r.Begun > f.From-w.aftermath() }); i >= 0 {
 			w.history.Faults = append(w.history.Faults, &Fault{Kind: unresolved, From: w.history.Runs[i].Begun, To: f.To + w.aftermath(), Slot: -1})
 		}
 	})
