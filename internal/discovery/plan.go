@@ -118,8 +118,9 @@ func (s situation) voteChanges() (steps []step) {
 	silent := unwanted.filter(func(m instanceInfo) bool { return m.silent })
 	missing := wanted.filter(func(m instanceInfo) bool { return !m.voting && len(voters) < limits.MaxVoters })
 	isOverdue := unwanted.has(func(m instanceInfo) bool { return m.overdue })
-	// A new leader may have no report of a voter. It then passes for proven, but must not justify more votes for newcomers.
-	isUncertain := missing.has(instanceInfo.isNewcomer) && wanted.has(func(m instanceInfo) bool { return m.age == 0 })
+	// A new leader may have no report of a voter. It then passes for proven, but is no reason to raise the quorum with newcomers.
+	isUncertain := len(voters)%2 == 1 && len(wanted) > 2*s.killed+1 && len(missing) > 0 && missing[0].isNewcomer() &&
+		wanted.has(func(m instanceInfo) bool { return m.age == 0 })
 	// Only a loss of votes, or of the proven quorum, is worth waiting for a better choice.
 	waits := s.isUnsettled() && !s.overdue && !isOverdue && (len(wanted) < len(voters) || !wanted.has(instanceInfo.isProven) || isUncertain)
 	switch {

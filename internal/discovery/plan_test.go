@@ -16,6 +16,7 @@ func TestPlan(t *testing.T) {
 		voter   = instanceInfo{age: time.Hour, voting: true, caughtUp: true}
 		silent  = instanceInfo{age: time.Hour, voting: true, caughtUp: true, silent: true}
 		suspect = instanceInfo{age: time.Hour, voting: true, caughtUp: true, suspect: true}
+		unknown = instanceInfo{voting: true, caughtUp: true, suspect: true}
 		leaving = instanceInfo{age: time.Hour, voting: true, caughtUp: true, leaving: true}
 		ready   = instanceInfo{age: time.Hour, caughtUp: true}
 		behind  = instanceInfo{age: time.Hour}
@@ -42,8 +43,11 @@ func TestPlan(t *testing.T) {
 		{"nor does the fourth", situation{members: all{voter, voter, voter, ready}}, nil},
 		{"unless its release needs one", situation{members: all{voter, {caughtUp: true, needsVote: true}}}, on(stepPromote, 2)},
 		{"newcomers get no majority", situation{members: all{voter, young(ready), young(ready)}}, nil},
-		{"nor beside a voter of unknown age", situation{members: all{voter, voter, {voting: true, caughtUp: true, suspect: true}, young(ready), young(ready)}}, nil},
-		{"unless a proven one was killed", situation{members: all{voter, young(ready), young(ready)}, killed: 1}, on(stepPromote, 2)},
+		{"nor beside a voter of unknown age", situation{members: all{voter, voter, unknown, young(ready), young(ready)}}, nil},
+		{"which delays no proven member", situation{members: all{voter, voter, unknown, ready, young(ready)}}, on(stepPromote, 4)},
+		{"nor a fifth vote", situation{members: all{voter, voter, voter, unknown, young(ready)}}, on(stepPromote, 5)},
+		{"nor the votes for killed members", situation{members: all{voter, voter, unknown, young(ready), young(ready)}, killed: 2}, on(stepPromote, 4)},
+		{"newcomers get a majority if a proven one was killed", situation{members: all{voter, young(ready), young(ready)}, killed: 1}, on(stepPromote, 2)},
 		{"which gives them only two votes", situation{members: all{voter, young(voter), young(voter), young(ready), young(ready)}, killed: 1}, nil},
 		{"equals are no newcomers", situation{members: all{young(voter), young(ready), young(ready)}}, on(stepPromote, 2)},
 		{"the proven votes first", situation{members: all{voter, young(ready), ready}}, on(stepPromote, 3)},
