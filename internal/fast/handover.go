@@ -94,6 +94,7 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 	if err != nil {
 		return err
 	}
+	o.awaitRenewals(ctx)
 	if !o.pause(ctx) {
 		return cmp.Or(o.ownership.Err(), ctx.Err())
 	}
@@ -122,6 +123,33 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 	}
 	_, _ = s.Receive() // keep the stream open until the target has read the confirmation
 	return nil
+}
+
+// isShortLease reports whether so little of the owner's lease is left that its renewal must be late, as in an election.
+func (o *ownedSlot) isShortLease(left time.Duration) bool {
+	return left < sessions.Trust(o.sessionTTL())*3/5
+}
+
+// leaseForClient returns the rest of the owner's lease, for the acknowledgment of a renewal. Calls do not overlap.
+func (o *ownedSlot) leaseForClient() time.Duration {
+	left := o.ownership.Remaining()
+	if o.isShortLease(left) { // a client renews within a third of it
+		o.shortLeasesUntil.Store(max(o.shortLeasesUntil.Load(), int64(o.tier.replica.Uptime()+left/3)))
+	}
+	return left
+}
+
+// awaitRenewals lets the clients replace short leases, which might not outlast the pause of a handover.
+// A starved owner does not wait, since its next leases may be no longer.
+func (o *ownedSlot) awaitRenewals(ctx context.Context) {
+	replica := o.tier.replica
+	wait := time.Duration(o.shortLeasesUntil.Load()) - replica.Uptime()
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)-replica.ElectionTimeout) // the rest of the handover needs time too
+	}
+	if wait > 0 && !o.isShortLease(o.ownership.Remaining()) && replica.Scheduling.Slack(1 /* wakeup */) == 0 {
+		replica.Sleep(wait, ctx.Done(), o.ownership.Done())
+	}
 }
 
 // offer offers the slot to the target, and returns the target's session once that is queued for the slot's lock. This

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
@@ -45,6 +46,7 @@ type ownedSlot struct {
 
 	pauseSem         chan struct{} // semaphore, held while the slot is paused
 	rebalanceTarget  sessions.ID   // transfer target that the last call of maybeRebalance found
+	shortLeasesUntil atomic.Int64  // uptime by which the clients that got a short lease renew it
 	handoverFailures int           // failed attempts of tryHandOver
 	handoverRetryAt  time.Duration // uptime before which tryHandOver is not called again
 
@@ -225,7 +227,7 @@ func (o *ownedSlot) open(ctx context.Context, tableName string, snapshot io.Read
 	service := lockservice.NewSlot(table, tenants, o.ownership.Remaining)
 	srv := server.NewSlot(table, tenants, server.SlotConfig{
 		Slot: o.slot, Log: o.log, ServeForwarded: service.ServeForwarded,
-		Remaining: o.ownership.Remaining, Renew: o.strictGroup().RenewEarly, FullLease: sessions.Trust(o.sessionTTL()),
+		Remaining: o.leaseForClient, Renew: o.strictGroup().RenewEarly, FullLease: sessions.Trust(o.sessionTTL()),
 	})
 	id := raft.Identity{Epoch: uint64(o.ownership.Token())}
 	if err := o.openLog(ctx, table.Groups[0], snapshot, id.Epoch); err != nil {

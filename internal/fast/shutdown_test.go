@@ -310,3 +310,25 @@ func TestListsOfAClientWaitForEachOther(t *testing.T) {
 		all.Wait()
 	})
 }
+
+func TestShutdownLetsClientsRenewShortLeases(t *testing.T) {
+	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
+		simtest.Elapse(electionTimeout)
+		x.Mute(1, true)
+		for x.hold.Remaining() > electionTimeout {
+			simtest.Elapse(time.Millisecond)
+		}
+		x.Heal()
+		for x.slotAt(1).Hold().Remaining() < 3*electionTimeout {
+			require.NoError(t, x.hold.Err())
+			simtest.Elapse(time.Millisecond)
+		}
+		atPause, result := x.hold.Remaining(), x.shutDown(1)
+		for synctest.Wait(); simtest.SlotOwner(x.nodes[5], x.slot) == 1; simtest.Elapse(time.Millisecond) {
+			atPause = x.hold.Remaining()
+		}
+		require.Greater(t, atPause, 3*electionTimeout/2)
+		require.NoError(t, <-result)
+		x.stillHeld()
+	})
+}
