@@ -3,7 +3,7 @@ module github.com/quorumlock/quorumlock/adapters/robfigcron
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorumlock v0.0.0-20270101165126-6533e5661e51
+	github.com/quorumlock/quorumlock v0.0.0-20270101171920-3d05844a3dca
 	github.com/robfig/cron/v3 v3.0.1
 	github.com/stretchr/testify v1.12.1
 )
