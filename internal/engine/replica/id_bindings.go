@@ -98,22 +98,6 @@ func (r *Replica) goUnlessClosed(f func()) {
 	}
 }
 
-// DiskIDs implements raft.Host. seen holds this replica's disk ID and those from its own handshakes. bound holds the
-// bindings in the log, except for removed replicas.
-func (r *Replica) DiskIDs() (seen, bound map[uint64][16]byte) {
-	seen, bound = make(map[uint64][16]byte), make(map[uint64][16]byte)
-	for id, s := range r.registry.store.SeenDisks() {
-		seen[id] = s
-	}
-	for id, s := range r.registry.store.Bindings() {
-		if !r.registry.store.Removed(id) {
-			bound[id] = s
-		}
-	}
-	seen[r.id] = r.self.DiskID
-	return seen, bound
-}
-
 // A voterCache caches the voters of all groups. It is consulted for replicas that have no ID binding yet.
 type voterCache struct {
 	mu          sync.Mutex

@@ -179,27 +179,6 @@ func (r *Replica) recentlySeen(replica uint64, start time.Time) bool {
 	return ago >= 0 && ago < window
 }
 
-func (r *Replica) Zone(replica uint64) string {
-	if replica == r.id {
-		return r.self.Zone
-	}
-	return r.registry.store.Zone(replica)
-}
-
-func (r *Replica) ElectionTimeouts() map[uint64]time.Duration {
-	all := r.peers.ElectionTimeouts()
-	maps.DeleteFunc(all, func(id uint64, _ time.Duration) bool { return r.registry.store.Removed(id) })
-	return all
-}
-
-func (r *Replica) Addresses() map[uint64]string {
-	all := make(map[uint64]string)
-	for _, id := range slices.Concat(sortedIDs(r.registry.store.Addresses()), r.otherInitialMembers()) {
-		all[id] = r.registry.displayAddress(id)
-	}
-	return all
-}
-
 // maxLevel returns the highest feature level (version of the log format) that a replica supports, or 0 if unknown.
 func (r *Replica) maxLevel(replica uint64) int {
 	if replica == r.id {

@@ -5,12 +5,6 @@ import (
 	"time"
 )
 
-// PendingWrite implements raft.Host. It returns how long a write to the log or to a metadata file has been in progress,
-// or 0.
-func (r *Replica) PendingWrite() time.Duration {
-	return max(r.transport.logStore.PendingWrite(), r.metadataWriteTimer.pending(r.awaitMetadataWrites))
-}
-
 // awaitMetadataWrites blocks while a metadata file is being written. It acquires the mutex that each write holds. The
 // results of the two calls are unused: each is made only because it takes such a mutex.
 func (r *Replica) awaitMetadataWrites() {

@@ -155,10 +155,6 @@ func newReplica(cfg Config, dir *directory, machines []raft.StateMachine, ev raf
 
 func (r *Replica) Group(i int) raft.Engine { return r.shards[i] }
 
-// RoundTrip implements raft.Host. It returns the measured round-trip time to a group's leader or, on the leader, to a
-// quorum.
-func (r *Replica) RoundTrip(group int) time.Duration { return r.shards[group].roundTrip() }
-
 // PeerStore returns this replica's persistent records of its peers.
 func (r *Replica) PeerStore() *peer.Store { return r.registry.store }
 
@@ -220,14 +216,6 @@ func (r *Replica) onLogSync(took time.Duration) {
 		notify(took)
 	}
 }
-
-// Warnings implements raft.Host. It lists peers from other clusters, and snapshot transfers, which mean that a replica
-// is behind.
-func (r *Replica) Warnings() []string {
-	return append(r.peers.ForeignPeers(), r.transport.snapshots.describeProgress(r.id, r.electionTimeout)...)
-}
-
-func (r *Replica) PeerFeatureLevels() map[uint64]byte { return r.peers.Levels() }
 
 func (r *Replica) Close() error {
 	r.mu.Lock()

@@ -19,7 +19,6 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
 )
 
 const (
@@ -259,17 +258,6 @@ func logDisk(cfg Config) vfs.FS {
 		return cfg.Disk
 	}
 	return logFS
-}
-
-// logStore returns the factory of the log store. The store copes with a lack of file descriptors itself, so its file
-// system must not block and retry as retryFS does.
-//
-// Flow control uses the ReadThrottle to hold back the entries for a lagging follower. It registers the index at which
-// dragonboat will next read the log for that follower. The store answers that read with no entries, so dragonboat has
-// none to send.
-func (r *Replica) logStore(cfg Config) raftlog.Factory {
-	return raftlog.Factory{FS: logDisk(cfg), SegmentSize: cfg.SegmentSize, ReadThrottle: &r.transport.flowControl.readThrottle, OnSync: r.onLogSync,
-		OnOpen: func(s *raftlog.Store) { r.transport.logStore = s }}
 }
 
 func (s *shard) start(cfg Config, bootstrapping bool) error {
