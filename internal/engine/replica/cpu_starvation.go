@@ -44,7 +44,7 @@ func (s *shard) presumedLeader() uint64 {
 // while starvation delays the next ones, so that no election timeout expires. It also schedules redeliveries of
 // TimeoutNow messages, and may rewrite them in place.
 func (r *Replica) interceptIncoming(batch raftpb.MessageBatch) {
-	r.heartbeatRepeater.record(batch)
+	r.transport.heartbeatRepeater.record(batch)
 	r.repeatTimeoutNow(batch)
 }
 

@@ -143,7 +143,7 @@ func TestStarvedFollowerHearsNoLeaderInAMinority(t *testing.T) {
 func TestStopDuringAProbeKeepsNoLeaderForLong(t *testing.T) {
 	inStarvedReplicas(t, func(t *testing.T, c *starvedReplicas) {
 		c.net.Isolate(c.lead)
-		h := &c.running[c.follower].host.(*Replica).heartbeatRepeater
+		h := &c.running[c.follower].host.(*Replica).transport.heartbeatRepeater
 		time.Sleep(h.overdueAfter() + h.r.tick)
 		h.mu.Lock()
 		h.lastProbeWait = time.Hour
@@ -181,7 +181,7 @@ func TestPunctualHeartbeatsCauseNoProbe(t *testing.T) {
 		start := time.Now()
 		time.Sleep(3 * election)
 		for _, r := range c.running {
-			h := &r.host.(*Replica).heartbeatRepeater
+			h := &r.host.(*Replica).transport.heartbeatRepeater
 			h.mu.Lock()
 			scheduled := h.scheduledUntil
 			h.mu.Unlock()

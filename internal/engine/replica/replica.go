@@ -38,10 +38,9 @@ type Replica struct {
 	// timeouts holds the adaptive timeouts for a round of handshakes and for reading which replicas were removed.
 	timeouts struct{ handshake, readRemovals raft.Timeout }
 
-	forwarder          *forwarder        // sends proposals to the leader, and tracks them until they are applied
-	delays             delayTracker      // the latencies that the replicas report
-	metadataWriteTimer lockWaitTimer     // detects a stalled write of a metadata file by waiting for the writer's mutex
-	heartbeatRepeater  heartbeatRepeater // prevents election timeouts under CPU starvation
+	forwarder          *forwarder    // sends proposals to the leader, and tracks them until they are applied
+	delays             delayTracker  // the latencies that the replicas report
+	metadataWriteTimer lockWaitTimer // detects a stalled write of a metadata file by waiting for the writer's mutex
 
 	slackFunc func(wakeups int) time.Duration // Config.SchedulingSlack: extra time for timeouts under CPU starvation
 
@@ -137,7 +136,6 @@ func newReplica(cfg Config, dir *directory, machines []raft.StateMachine, ev raf
 		r.bootstrapWait = cfg.Faults.Shorten(r.bootstrapWait)
 	}
 	r.forwarder, r.slackFunc = newForwarder(), cfg.SchedulingSlack
-	r.heartbeatRepeater.r = r
 	r.delays.reports, r.delays.changed = make(map[uint64]timedDelays), make(chan struct{}, 1)
 	for i := range machines {
 		s := &shard{r: r, id: shardIDOf(i), leaderChanged: make(chan struct{})}

@@ -256,7 +256,7 @@ func (s *shard) awaitLeader(ctx context.Context, to uint64, changed <-chan struc
 func (s *shard) Members() map[uint64]string {
 	r := s.r
 	all := make(map[uint64]string)
-	for id := range r.dir.identity.InitialMembers {
+	for id := range r.registry.storedMembers {
 		all[id] = r.registry.displayAddress(id)
 	}
 	for _, shard := range r.shardInfos() {
@@ -282,7 +282,7 @@ func (s *shard) InContact() bool {
 	// If dragonboat knows no leader, require a recent heartbeat from the presumed leader. r.inContactWith is not
 	// enough, because it counts messages of any kind. A leader that has stepped down keeps its term and still sends
 	// vote requests.
-	if known, _ := s.Leader(); known == 0 && !r.heartbeatRepeater.hasRecentHeartbeat(s.id, leader) {
+	if known, _ := s.Leader(); known == 0 && !r.transport.heartbeatRepeater.hasRecentHeartbeat(s.id, leader) {
 		return false
 	}
 	if leader != r.id {

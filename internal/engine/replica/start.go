@@ -132,10 +132,7 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 		r.registry.peersOption, r.registry.contactsOption, r.registry.discovered = cfg.Peers, nil, maps.Clone(cfg.Contacts)
 	}
 	store.GossipOnlyLatest(cfg.RememberedIDs)
-	r.transport = &raftTransport{self: r.id, shardCount: uint64(len(r.shards)), registry: r.registry, logger: r.logger, onProposal: r.handleForwardedProposal, onLeaveNotice: r.handleLeaveNotice, onLivenessReport: r.handleLivenessReport, onRejection: r.handleRejection}
-	r.transport.flowControl.deliver, r.transport.flowControl.electionTimeout = r.deliver, r.electionTimeout
-	r.transport.preVoteTieBreaker.deliver, r.transport.rememberedIDs = r.deliver, cfg.RememberedIDs
-	r.transport.onDelayReport, r.transport.onIncomingBatch = r.handleDelayReport, r.interceptIncoming
+	r.transport = newRaftTransport(r, &cfg)
 	r.self = peer.Identity{
 		Cluster:         identity.Cluster,
 		Replica:         identity.Replica,
@@ -169,7 +166,7 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 		Authorized:          r.mayExchangeMessages,
 		OnRejected:          r.handleRejection,
 		OnHandshake:         r.onHandshake,
-		OnDisconnect:        r.transport.flowControl.removeReplica,
+		OnDisconnect:        r.transport.onDisconnect,
 		BeforeHello:         func() error { return r.guard.observe(r.dir.markBootPublished()) }, // records on disk that a peer may learn of this boot
 		Logger:              r.logger,
 		Faults:              cfg.Faults,

@@ -65,6 +65,7 @@ type raftTransport struct {
 	logger            *slog.Logger
 	shouldLog         func(complaint string) bool // rate-limits a repeated warning
 	flowControl       flowControl
+	heartbeatRepeater heartbeatRepeater // prevents election timeouts under CPU starvation
 	followerProgress  progressTracker
 	preVoteTieBreaker preVoteTieBreaker // makes split votes rare
 
@@ -360,3 +361,14 @@ func (r *Replica) logStore(cfg Config) raftlog.Factory {
 	return raftlog.Factory{FS: logDisk(cfg), SegmentSize: cfg.SegmentSize, ReadThrottle: &r.transport.flowControl.readThrottle, OnSync: r.onLogSync,
 		OnOpen: func(s *raftlog.Store) { r.transport.logStore = s }}
 }
+
+func newRaftTransport(r *Replica, cfg *Config) *raftTransport {
+	t := &raftTransport{self: r.id, shardCount: uint64(len(r.shards)), registry: r.registry, logger: r.logger, onProposal: r.handleForwardedProposal, onLeaveNotice: r.handleLeaveNotice, onLivenessReport: r.handleLivenessReport, onRejection: r.handleRejection}
+	t.flowControl.deliver, t.flowControl.electionTimeout = r.deliver, r.electionTimeout
+	t.preVoteTieBreaker.deliver, t.rememberedIDs = r.deliver, cfg.RememberedIDs
+	t.onDelayReport, t.onIncomingBatch = r.handleDelayReport, r.interceptIncoming
+	t.heartbeatRepeater.r = r
+	return t
+}
+
+func (t *raftTransport) onDisconnect(replica uint64) { t.flowControl.removeReplica(replica) }
