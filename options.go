@@ -17,6 +17,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/boottime"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
@@ -424,9 +425,20 @@ func (o *Options) fillDependencies() {
 	overrides.Grace = cmp.Or(overrides.Grace, max(o.SessionTTL, overrides.Discovery.MinGrace()))
 }
 
+func (o *Options) deployment() raft.Deployment {
+	switch {
+	case o.Discover != nil:
+		return raft.WithDiscover
+	case len(o.Peers) > 0:
+		return raft.WithPeers
+	}
+	return raft.WithMembers
+}
+
 // replicaConfig returns the configuration of the Raft engine.
 func (o *Options) replicaConfig() replica.Config {
 	return replica.Config{
+		Deployment:      o.deployment(),
 		Cluster:         o.Cluster,
 		ReplicaID:       o.ReplicaID,
 		Address:         o.Address,

@@ -28,7 +28,7 @@ func TestConfigIsComplete(t *testing.T) {
 		if name == "BackupChecksum" || name == "RestoreErr" || name == "OnListen" { // internal/node sets them
 			continue
 		}
-		if name == "DiskID" || name == "RememberedIDs" || name == "PromoteOnRequest" || name == "Disposable" || name == "Schedule" { // internal/discovery sets them
+		if name == "DiskID" || name == "RememberedIDs" || name == "Schedule" { // internal/discovery sets them
 			continue
 		}
 		require.False(t, cfg.Field(i).IsZero(), name)

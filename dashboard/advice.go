@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/node"
 )
 
@@ -12,7 +13,7 @@ import (
 
 // nextStep returns what the operator should do, or "" if nothing is needed. level is the health that the page shows, which
 // is worse than that of s if a quorum has just failed to answer.
-func nextStep(d node.Deployment, level quorumlock.HealthLevel, s quorumlock.Status) string {
+func nextStep(d raft.Deployment, level quorumlock.HealthLevel, s quorumlock.Status) string {
 	switch level {
 	case quorumlock.HealthDegraded:
 		return stepForMissingVoters(d)
@@ -26,31 +27,31 @@ func nextStep(d node.Deployment, level quorumlock.HealthLevel, s quorumlock.Stat
 	return ""
 }
 
-func stepForMissingVoters(d node.Deployment) string {
+func stepForMissingVoters(d raft.Deployment) string {
 	const ifRunning = " If one is running, check its network, CPU and disk."
 	switch d {
-	case node.WithDiscover:
+	case raft.WithDiscover:
 		return "Restart or replace the unreachable instances: a free instance takes over a lost vote automatically." + ifRunning
-	case node.WithPeers:
+	case raft.WithPeers:
 		return "Start the unreachable replicas again. One whose disk is lost heals if you start it with an empty directory." + ifRunning
-	case node.WithMembers:
+	case raft.WithMembers:
 		return "Start the unreachable replicas again with their directories. One whose disk is lost needs a new id: " +
 			"use quorumlock members replace." + ifRunning
 	}
 	return ""
 }
 
-func stepWithoutQuorum(d node.Deployment, h quorumlock.Health) string {
+func stepWithoutQuorum(d raft.Deployment, h quorumlock.Health) string {
 	switch {
-	case d == node.AsClient:
+	case d == raft.AsClient:
 		return "This process is a client, and reconnects by itself. Open the dashboard of a replica. If that has no quorum either, " +
 			"follow its next step. Otherwise check the network from here to the replicas, and this client's addresses and credentials."
 	case node.DiskStalled(h):
 		return "Repair this replica's disk or volume, and keep its directory. The replica recovers by itself when the write completes. " +
 			"The others may still have a quorum."
-	case h.Level != quorumlock.HealthNoMajority, d != node.WithDiscover && h.Reachable > h.Voters/2:
+	case h.Level != quorumlock.HealthNoMajority, d != raft.WithDiscover && h.Reachable > h.Voters/2:
 		return "A Raft election may be under way, which takes a few seconds. If this lasts, check the network, CPU and disks of the voters."
-	case d == node.WithDiscover:
+	case d == raft.WithDiscover:
 		return "Restart instances that have crashed or hang, and check the network to the others. The instances recover by themselves once a " +
 			"majority of the voters answers, or once Discover lists all running instances and no others, which a DNS cache can delay by 30 s. " +
 			"If all have Join and most voters have ended, start one without it. " +
@@ -62,15 +63,15 @@ func stepWithoutQuorum(d node.Deployment, h quorumlock.Health) string {
 }
 
 // stepAfterFailure returns the step for a node that has stopped with err.
-func stepAfterFailure(d node.Deployment, err error) string {
-	isReplica := d == node.WithPeers || d == node.WithMembers
+func stepAfterFailure(d raft.Deployment, err error) string {
+	isReplica := d == raft.WithPeers || d == raft.WithMembers
 	switch {
 	case errors.Is(err, quorumlock.ErrTakenOver):
 		return "Stop this process if the other one is its successor. Otherwise give each process its own identity before you restart this one."
-	case errors.Is(err, quorumlock.ErrRemoved) && d == node.WithPeers:
+	case errors.Is(err, quorumlock.ErrRemoved) && d == raft.WithPeers:
 		return "If this replica was retired, stop its process. Otherwise check that Dir is the directory that it used last. " +
 			"If so, restart it with an empty directory, and it joins under a new id."
-	case errors.Is(err, quorumlock.ErrRemoved) && d == node.WithMembers:
+	case errors.Is(err, quorumlock.ErrRemoved) && d == raft.WithMembers:
 		return "If this replica was retired, stop its process. To bring it back, add a new id with quorumlock members add, " +
 			"and start it with that id, Join and an empty directory."
 	case errors.Is(err, quorumlock.ErrWiped) && isReplica:

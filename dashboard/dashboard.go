@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/node"
 )
 
@@ -186,7 +187,7 @@ func (h *handler) servePage(resp *responder, p page) {
 }
 
 // deployment returns how the node takes part in its cluster, which the public API does not say.
-func (h *handler) deployment() node.Deployment { return (*node.Node)(h.node).Deployment() }
+func (h *handler) deployment() raft.Deployment { return (*node.Node)(h.node).Deployment() }
 
 type staleKey struct{}
 

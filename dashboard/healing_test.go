@@ -11,7 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
-	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -72,7 +72,7 @@ func TestHealingIsShown(t *testing.T) {
 		}
 		require.Regexp(t, `(?s)Membership changes.*>has vote<.*>removed<.*>added<`, get(h, "/cluster").Body.String())
 
-		require.Equal(t, node.WithPeers, newHandler(c.Nodes[0].Node, Options{}).deployment())
+		require.Equal(t, raft.WithPeers, newHandler(c.Nodes[0].Node, Options{}).deployment())
 
 		for _, n := range c.Nodes[2:] {
 			n.Wipe()

@@ -15,7 +15,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
-	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -143,7 +143,7 @@ func (h *handler) loadCluster(ctx context.Context, r *http.Request) (any, error)
 	case s.Health.Level == quorumlock.HealthOK:
 		v.Detail = "" // a healthy cluster needs no detail
 	}
-	v.NextStep, v.Instance = nextStep(h.deployment(), quorumlock.HealthLevel(v.Health), s), h.deployment() == node.WithDiscover
+	v.NextStep, v.Instance = nextStep(h.deployment(), quorumlock.HealthLevel(v.Health), s), h.deployment() == raft.WithDiscover
 	if err != nil {
 		members, v.Members = nil, knownVoters(s)
 	}

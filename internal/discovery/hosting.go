@@ -138,7 +138,7 @@ func (in *Instance) acceptInvitation(inv *invitation, from *report) error {
 		return errors.New("it cannot host a replica now")
 	}
 	in.hostLocked(inv.Replica, in.dir.useEmpty, func(cfg *ReplicaConfig) {
-		cfg.Engine.Join, cfg.Engine.PromoteOnRequest = true, true
+		cfg.Engine.Join = true
 		cfg.Engine.DiskID, cfg.Engine.Contacts = inv.DiskID, map[uint64]string{from.Replica.ID: from.Address}
 	})
 	return nil
@@ -168,7 +168,7 @@ func (in *Instance) hostLocked(id uint64, useDir useFunc, configure func(*Replic
 func (in *Instance) host(h *hosted, useDir useFunc, cfg ReplicaConfig) {
 	defer close(h.done)
 	err := useDir(h.ctx, func(path string) error {
-		cfg.Engine.Dir, cfg.Engine.Disposable = path, true
+		cfg.Engine.Dir = path
 		r, err := in.cfg.OpenReplica(cfg)
 		if err != nil {
 			return err

@@ -83,7 +83,7 @@ func (in *Instance) maybeResumeLocked() {
 	in.followLocked(p.Cluster)
 	in.following.ran, in.carryover = true, backup.Carryover{}
 	in.hostLocked(p.ID, in.dir.useRecorded(p.replicaRecord), func(cfg *ReplicaConfig) { // without Members and Join, an empty directory is an error
-		cfg.Engine.Join, cfg.Engine.PromoteOnRequest = false, true
+		cfg.Engine.Join = false
 	})
 	in.hosted.attempts = p.Attempts + 1
 }

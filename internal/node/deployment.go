@@ -4,32 +4,19 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/members"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Deployment is the way in which a node takes part in its cluster. It decides how an operator repairs a failure.
-type Deployment int
-
-// The deployments.
-const (
-	WithMembers  Deployment = iota // a replica whose operator manages the members
-	WithPeers                      // a replica with Options.Peers
-	WithDiscover                   // an instance
-	AsClient                       // a client of package remote
-)
-
 // Deployment returns the node's deployment.
-func (n *Node) Deployment() Deployment {
+func (n *Node) Deployment() raft.Deployment {
 	switch role := n.role.(type) {
 	case *Instance:
-		return WithDiscover
+		return raft.WithDiscover
 	case *Replica:
-		if role.healingEnabled {
-			return WithPeers
-		}
-		return WithMembers
+		return role.deployment
 	}
-	return AsClient
+	return raft.AsClient
 }
 
 // DiskStalled reports whether h blames the disk of the node's replica. The level alone is that of a lost quorum. A client

@@ -35,13 +35,13 @@ type Replica struct {
 	Monitor *members.Monitor  // assesses the cluster's health
 	fast    *fast.ReplicaTier // serves this replica's slots (shards) of the fast tier
 
-	dir            string
-	certificates   *peer.Certificates // nil without TLS
-	healingEnabled bool               // Options.Peers is set, so the replica can heal (rejoin after losing its disk)
-	grace          time.Duration      // how long a new cluster waits for an earlier cluster's leases to expire
-	open           Opener
-	listener       listenerCloser      // lets Shutdown close the network listener
-	restore        *backup.Restoration // nil without a backup
+	dir          string
+	certificates *peer.Certificates // nil without TLS
+	deployment   raft.Deployment
+	grace        time.Duration // how long a new cluster waits for an earlier cluster's leases to expire
+	open         Opener
+	listener     listenerCloser      // lets Shutdown close the network listener
+	restore      *backup.Restoration // nil without a backup
 }
 
 // An Opener starts the Raft engine for the state machines of the groups. It is replica.Open, or a simulation in tests.
@@ -89,7 +89,7 @@ func (r *Replica) openWithID(engineCfg replica.Config) error {
 	}
 	r.local.Attach(host, identity)
 	var startup local.Startup
-	if r.healingEnabled {
+	if r.deployment == raft.WithPeers {
 		// Another cluster may have run at the same addresses. ProbePeers checks for one in the background. Its results
 		// decide whether startup must wait for that cluster's leases to expire, and raise the fencing token counter
 		// above any token that it may have granted.
@@ -179,13 +179,13 @@ const certificateWarning = "the TLS certificate names a replica id, but a replic
 // certificateBlocksHealing reports whether the TLS certificate names a replica ID, which changes when the replica
 // heals.
 func (r *Replica) certificateBlocksHealing() bool {
-	return r.healingEnabled && r.certificates != nil && r.certificates.NamesReplica()
+	return r.deployment == raft.WithPeers && r.certificates != nil && r.certificates.NamesReplica()
 }
 
 // newReplica wires the components together without starting them.
 func newReplica(c Config, engineCfg *replica.Config) *Replica {
 	e := proc.New(c.Process)
-	r := &Replica{dir: engineCfg.Dir, certificates: engineCfg.Certificates, healingEnabled: len(engineCfg.Peers) > 0, grace: c.Grace}
+	r := &Replica{dir: engineCfg.Dir, certificates: engineCfg.Certificates, deployment: engineCfg.Deployment, grace: c.Grace}
 	r.local = local.NewReplica(e, session.Config{
 		Groups: engineCfg.Groups, Quotas: quota.New(e.Now, c.Quotas), OnJeopardy: c.OnJeopardy,
 		OnReady: func(self sessions.ID) { e.Log.Info("ready", "replica", self.Replica, "epoch", self.Epoch) },

@@ -54,8 +54,8 @@ func NewRoster(lr *local.Replica, monitor *Monitor) *Roster {
 // promotes itself to voter and removes the members that it replaces.
 func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
 	ro.diskID, ro.minLevel = id.DiskID, id.CommonFeatureLevel
-	wantsPromotion := len(cfg.Members) == 0 && len(cfg.Peers) == 0 && !cfg.NonVoting && !cfg.PromoteOnRequest
-	if len(cfg.Peers) > 0 {
+	wantsPromotion := cfg.Deployment == raft.WithMembers && len(cfg.Members) == 0 && !cfg.NonVoting
+	if cfg.Deployment == raft.WithPeers {
 		list := &peerList{Roster: ro, peers: cfg.Peers}
 		promoter := &selfPromoter{Roster: ro, list: list, replaces: id.Replaces}
 		if id.Initial {

@@ -39,15 +39,15 @@ type Monitor struct {
 
 	notReadyReason   atomic.Pointer[replica.WaitStatus] // why a replica with Options.Peers is not a voter yet; otherwise nil
 	warnWaitAt       time.Duration                      // uptime at which to warn if notReadyReason is unchanged, or 0; used only by SetWaitStatus
-	hasPeerList      bool                               // Options.Peers, the list of the intended voters' addresses, is set
-	advice           atomic.Value                       // string: the engine's latest advice on recovering a quorum
-	peerListMismatch atomic.Value                       // string: how the members' addresses differ from Options.Peers, and what to do about it
+	deployment       raft.Deployment
+	advice           atomic.Value // string: the engine's latest advice on recovering a quorum
+	peerListMismatch atomic.Value // string: how the members' addresses differ from Options.Peers, and what to do about it
 }
 
 // NewMonitor returns the monitor of a replica with the given configuration.
 func NewMonitor(lr *local.Replica, cfg *replica.Config) *Monitor {
 	m := &Monitor{Env: lr.Env, local: lr, address: cfg.Address, dir: cfg.Dir, loggedWaiting: make(map[uint64]bool), probe: readProbe{local: lr}}
-	if m.hasPeerList = len(cfg.Peers) > 0; m.hasPeerList {
+	if m.deployment = cfg.Deployment; m.deployment == raft.WithPeers {
 		m.notReadyReason.Store(&replica.WaitStatus{Reason: "looking for a cluster at the listed addresses"})
 	}
 	m.Delays = &DelayMonitor{Env: lr.Env, local: lr, dir: cfg.Dir, probe: &m.probe}
@@ -341,7 +341,7 @@ func (m *Monitor) logWaitingReplicas() {
 // lists additional addresses to dial and does not affect the membership.
 func (m *Monitor) WarnNoQuorum(h *locktype.Health) {
 	text := "nothing can be locked"
-	if !m.local.Manager.IsReady() && h.Voters > 0 && !m.hasPeerList && m.Delays.diskStall() == 0 {
+	if !m.local.Manager.IsReady() && h.Voters > 0 && m.deployment == raft.WithMembers && m.Delays.diskStall() == 0 {
 		text += ": start the other replicas; if their addresses changed, list the new ones in Options.Contacts"
 	}
 	m.Log.Warn(text, "replica", m.ReplicaID(), "health", h.String())

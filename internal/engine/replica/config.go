@@ -14,6 +14,10 @@ import (
 // A Config describes the replica to run. Its fields match those of quorumlock.Options with the same names. The caller
 // must have validated them and filled in the defaults.
 type Config struct {
+	// With raft.WithDiscover the replica is disposable: a disk failure goes to raft.Events.OnFailure instead of stopping the
+	// process. The caller must then close the replica. Dir is left as after a crash at the failed operation.
+	Deployment raft.Deployment
+
 	Cluster         string
 	ReplicaID       uint64
 	Address, Listen string
@@ -31,14 +35,9 @@ type Config struct {
 
 	// DiskID is the disk ID for an empty directory, if the log has already bound one to ReplicaID. Zero means a random one.
 	DiskID peer.DiskID
-	// PromoteOnRequest keeps a joining replica from becoming a voter as soon as it can.
-	PromoteOnRequest bool
 	// RememberedIDs, if not 0, limits what is passed on about removed replicas to that many of the latest IDs: their
 	// removals in a snapshot, and their bindings in gossip. It may be set only if something else prevents the reuse of an ID.
 	RememberedIDs int
-	// Disposable sends a disk failure to raft.Events.OnFailure instead of stopping the process. The caller must then
-	// close the replica. Dir is left as after a crash at the failed operation.
-	Disposable bool
 
 	// SchedulingSlack returns the time to add to the timeout of an operation, to allow for CPU starvation. wakeups is
 	// the number of goroutine wakeups on the operation's path, each of which may wait for a CPU. It may be nil.

@@ -16,6 +16,7 @@ import (
 	"github.com/lni/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -27,7 +28,7 @@ func newDisposableReplicas(t *testing.T, n int, inject func(id uint64) error) *r
 	c := newSimulatedReplicas(t, n, snapshotEvery(5))
 	for id := range c.options {
 		c.change(id, func(o *Config) {
-			o.Disposable, o.OnFatal = true, func(err error) { t.Error("OnFatal:", err) }
+			o.Deployment, o.OnFatal = raft.WithDiscover, func(err error) { t.Error("OnFatal:", err) }
 			o.WrapFiles = func(fs vfs.FS) vfs.FS { return lab.InjectErrors(fs, func() error { return inject(id) }) }
 			o.Disk, o.SegmentSize = o.WrapFiles(lab.NewDisk()), 4<<10
 		})
@@ -59,7 +60,7 @@ func TestFailedWriteCommitsNothing(t *testing.T) {
 				disks := map[uint64]*lab.FailingDisk{1: lab.NewFailingDisk(vfs.Default), 2: lab.NewFailingDisk(vfs.Default)}
 				c := newSimulatedReplicas(t, tt.replicas)
 				for id := range c.options {
-					c.change(id, func(o *Config) { o.Disposable, o.Disk = true, disks[id] })
+					c.change(id, func(o *Config) { o.Deployment, o.Disk = raft.WithDiscover, disks[id] })
 				}
 				c.openAll()
 				victim := c.leader()

@@ -10,13 +10,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
 var threeAddresses = []string{"a:1", "b:1", "c:1"}
 
 // offlineJoiner has the first of threeAddresses. The test gives it the answers of the others.
 func offlineJoiner(t *testing.T, dir string) *Joiner {
-	cfg := Config{Cluster: "c", Address: threeAddresses[0], Peers: threeAddresses, Dir: dir, Groups: 1, Logger: slog.New(slog.DiscardHandler)}
+	cfg := Config{Deployment: raft.WithPeers, Cluster: "c", Address: threeAddresses[0], Peers: threeAddresses, Dir: dir, Groups: 1, Logger: slog.New(slog.DiscardHandler)}
 	d, err := acquireDirectory(cfg, (*directory).checkUnused)
 	require.NoError(t, err)
 	t.Cleanup(d.release)

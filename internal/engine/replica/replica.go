@@ -45,7 +45,7 @@ type Replica struct {
 	slackFunc func(wakeups int) time.Duration // Config.SchedulingSlack: extra time for timeouts under CPU starvation
 
 	dir       *directory
-	guard     *diskGuard // nil unless Config.Disposable is set
+	guard     *diskGuard // nil unless the replica is disposable
 	self      peer.Identity
 	peers     *peer.Transport
 	transport *raftTransport
@@ -129,7 +129,7 @@ func newReplica(cfg Config, dir *directory, machines []raft.StateMachine, ev raf
 		loggedRejections:  make(map[string]bool),
 	}
 	r.onClose = cfg.OnClose
-	if cfg.Disposable {
+	if cfg.Deployment == raft.WithDiscover {
 		r.guard = &diskGuard{r: r, stopped: make(chan struct{})}
 	}
 	if cfg.Faults != nil {

@@ -30,7 +30,7 @@ func TestNonVoterAppliesOnlyWhatTheSoleVoterHasWritten(t *testing.T) {
 		var dying atomic.Bool
 		c := newSimulatedReplicas(t, 1)
 		c.change(1, func(o *Config) {
-			o.Disposable, o.Disk = true, lab.InjectErrors(vfs.Default, func() error {
+			o.Deployment, o.Disk = raft.WithDiscover, lab.InjectErrors(vfs.Default, func() error {
 				if !dying.Load() {
 					return nil
 				}
