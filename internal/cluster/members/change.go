@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -178,7 +177,7 @@ func checkAddToGroup(m raft.Membership, id uint64, address string, replaced ...u
 	for _, other := range m.Members {
 		if other.ID != id && hostport.Same(other.Address, address) && !slices.Contains(replaced, other.ID) {
 			return fmt.Errorf("%w: %q is the address of replica %d: each replica needs its own. If that one is dead, replace it: `%s`",
-				errs.ErrMember, address, other.ID, replica.ReplaceCommand(other.ID, id, address))
+				errs.ErrMember, address, other.ID, errs.ReplaceCommand(other.ID, id, address))
 		}
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
@@ -242,7 +243,7 @@ func (m *Monitor) explain(h *locktype.Health) {
 		h.Summary = m.notAddedSummary()
 	case h.Level == locktype.HealthNoMajority:
 		if slices.ContainsFunc(h.Replicas, hasLostDisk) {
-			h.Summary += ". " + replica.RecoveryAdvice("`"+replica.BackupCommand(m.dir)+"` here")
+			h.Summary += ". " + replica.RecoveryAdvice("`"+errs.BackupCommand(m.dir)+"` here")
 		}
 	case w != nil:
 		h.Level, h.Summary = locktype.HealthStarting, w.Reason+"; "+h.Summary
@@ -271,7 +272,7 @@ func (m *Monitor) notAddedSummary() string {
 	text := fmt.Sprintf("waiting to be added: call AddReplica(ctx, %d, %q) on a member", m.ReplicaID(), m.address)
 	if dead := m.predecessor(m.ReplicaID(), m.address); dead != 0 {
 		text = fmt.Sprintf("waiting to replace replica %d, which had this address: run `%s`, or call ReplaceReplica on a member",
-			dead, replica.ReplaceCommand(dead, m.ReplicaID(), m.address))
+			dead, errs.ReplaceCommand(dead, m.ReplicaID(), m.address))
 	}
 	down := m.local.Host().Unreachable()
 	for _, id := range slices.Sorted(maps.Keys(down)) {
@@ -330,7 +331,7 @@ func (m *Monitor) logWaitingReplicas() {
 		address := m.local.Host().Addresses()[id]
 		if dead := membersAt([]raft.Membership{membership}, address); address != "" && len(dead) > 0 {
 			m.Log.Info("a replica waits to replace the member that had its address: call ReplaceReplica", "replica", id, "address", address,
-				"command", replica.ReplaceCommand(dead[0], id, address))
+				"command", errs.ReplaceCommand(dead[0], id, address))
 		} else {
 			m.Log.Info("a replica waits to be added: call AddReplica", "replica", id, "address", address)
 		}

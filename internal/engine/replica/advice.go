@@ -2,36 +2,11 @@ package replica
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
-
-// ReplaceCommand returns the command line that replaces a dead replica with a new one.
-func ReplaceCommand(dead, id uint64, address string) string {
-	return fmt.Sprintf("quorumlock members replace -reason lost-disk %d %d %s", dead, id, shellQuote(address))
-}
-
-// BackupCommand returns the command line that backs up a stopped replica's directory.
-func BackupCommand(dir string) string {
-	return fmt.Sprintf("quorumlock backup -dir %s quorumlock.backup", shellQuote(dir))
-}
-
-// RecoveryAdvice returns instructions for recovering from the loss of most disks. backupStep is text of the form
-// "`<BackupCommand>` on <address>", or "" if no surviving replica is known.
-func RecoveryAdvice(backupStep string) string {
-	step := "take your latest backup"
-	if backupStep != "" {
-		step = "run " + backupStep + " (or on the survivor with the newest log)"
-	}
-	return "Start the replicas that still have their disks. If most disks are permanently lost, stop all replicas, " + step +
-		", set the old directories aside, and start all replicas with the same backup file as Options.Restore (QUORUMLOCK_RESTORE) and a new " +
-		"Options.Cluster (QUORUMLOCK_CLUSTER). Leave out Options.Join (QUORUMLOCK_JOIN). With neither a disk nor a backup, " +
-		"wait for the longest session TTL and start without Options.Restore; the record of which scheduled job ticks were claimed is then lost: " +
-		`see docs/OPERATIONS.md, "restore after losing quorum"`
-}
 
 // recoveryAdvice returns RecoveryAdvice for a process that finds no leader, or "" if enough other voters responded to
 // elect one. results come from probing the addresses in Options.Peers, and listed is the number of those addresses.
@@ -51,17 +26,21 @@ func recoveryAdvice(results []probeResult, listed int) string {
 		if probe.HasQuorum || 2*len(responding) > len(probe.Voters) {
 			return ""
 		}
-		backupStep = fmt.Sprintf("`%s` on %s", BackupCommand(probe.Dir), probe.address)
+		backupStep = fmt.Sprintf("`%s` on %s", errs.BackupCommand(probe.Dir), probe.address)
 	}
 	return RecoveryAdvice(peer.Printable(backupStep))
 }
 
-var shellSafeWord = regexp.MustCompile(`^[\w/][\w./:=-]*$`)
-
-// shellQuote quotes s for a POSIX shell if necessary.
-func shellQuote(s string) string {
-	if shellSafeWord.MatchString(s) {
-		return s
+// RecoveryAdvice returns instructions for recovering from the loss of most disks. backupStep is text of the form
+// "`<BackupCommand>` on <address>", or "" if no surviving replica is known.
+func RecoveryAdvice(backupStep string) string {
+	step := "take your latest backup"
+	if backupStep != "" {
+		step = "run " + backupStep + " (or on the survivor with the newest log)"
 	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+	return "Start the replicas that still have their disks. If most disks are permanently lost, stop all replicas, " + step +
+		", set the old directories aside, and start all replicas with the same backup file as Options.Restore (QUORUMLOCK_RESTORE) and a new " +
+		"Options.Cluster (QUORUMLOCK_CLUSTER). Leave out Options.Join (QUORUMLOCK_JOIN). With neither a disk nor a backup, " +
+		"wait for the longest session TTL and start without Options.Restore; the record of which scheduled job ticks were claimed is then lost: " +
+		`see docs/OPERATIONS.md, "restore after losing quorum"`
 }

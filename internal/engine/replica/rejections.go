@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
 // probeTimeout bounds the wait for peers that may be down. It allows for the three round trips of a handshake with TLS.
@@ -109,7 +110,7 @@ func (r *Replica) lostStateError(rejection *peer.Rejection) error {
 		"(%s), and run `%s` with QUORUMLOCK_URL set to the dashboard of a replica that works (and QUORUMLOCK_HEADER to the HTTP header line that carries the dashboard's access token), or call Admin.ReplaceReplica there. "+
 		"With Options.Peers the replacement is automatic. If the disk is not lost, mount it at %s again, but never an older image of it. If another process runs as "+
 		"replica %[3]d, this one was started by mistake: stop it, or call AddReplica and then start it with Join, an empty directory and an id of its own",
-		ErrWiped, rejection, r.id, id, shellQuote(fmt.Sprintf("QUORUMLOCK_JOIN=%d=%s", id, r.self.Address)), ReplaceCommand(r.id, id, r.self.Address), r.dir.path)
+		ErrWiped, rejection, r.id, id, errs.ShellQuote(fmt.Sprintf("QUORUMLOCK_JOIN=%d=%s", id, r.self.Address)), errs.ReplaceCommand(r.id, id, r.self.Address), r.dir.path)
 }
 
 // handleRejection is called when a peer rejects this replica. It reports a failure if the rejection means that the
