@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
@@ -72,7 +71,7 @@ func (sp *selfPromoter) retry(step func() error, awaited string) bool {
 		if sp.Err() != nil {
 			return false
 		}
-		sp.monitor.SetWaitStatus(replica.WaitStatus{Reason: fmt.Sprintf("waiting for %s: %v", awaited, err)})
+		sp.monitor.SetWaitStatus(raft.Wait{Reason: fmt.Sprintf("waiting for %s: %v", awaited, err)})
 		sp.Sleep(sp.ElectionTimeout / 4)
 	}
 	return true

@@ -61,7 +61,7 @@ func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
 		if id.Initial {
 			promoter.markReady()
 		} else {
-			ro.monitor.notReadyReason.Store(&replica.WaitStatus{Reason: fmt.Sprintf("catching up as replica %d", ro.ReplicaID())})
+			ro.monitor.notReadyReason.Store(&raft.Wait{Reason: fmt.Sprintf("catching up as replica %d", ro.ReplicaID())})
 			ro.Goroutines.Go(promoter.run)
 		}
 		ro.RecordHistory()

@@ -38,10 +38,10 @@ type Monitor struct {
 	lastHealth      atomic.Pointer[locktype.Health]
 	blockedReadDone atomic.Pointer[chan struct{}] // closed when a status read that hung on a stalled disk returns; see status.go
 
-	notReadyReason   atomic.Pointer[replica.WaitStatus] // why a replica with Options.Peers is not a voter yet; otherwise nil
-	warnWaitAt       time.Duration                      // uptime at which to warn if notReadyReason is unchanged, or 0; used only by SetWaitStatus
+	notReadyReason   atomic.Pointer[raft.Wait] // why a replica with Options.Peers is not a voter yet; otherwise nil
+	warnWaitAt       time.Duration             // uptime at which to warn if notReadyReason is unchanged, or 0; used only by SetWaitStatus
 	deployment       raft.Deployment
-	advice           atomic.Value // string: the engine's latest advice on recovering a quorum
+	lost             atomic.Pointer[raft.LostQuorum]
 	peerListMismatch atomic.Value // string: how the members' addresses differ from Options.Peers, and what to do about it
 }
 
@@ -49,7 +49,7 @@ type Monitor struct {
 func NewMonitor(lr *local.Replica, cfg *replica.Config) *Monitor {
 	m := &Monitor{Env: lr.Env, local: lr, address: cfg.Address, dir: cfg.Dir, loggedWaiting: make(map[uint64]bool), probe: readProbe{local: lr}}
 	if m.deployment = cfg.Deployment; m.deployment == raft.WithPeers {
-		m.notReadyReason.Store(&replica.WaitStatus{Reason: "looking for a cluster at the listed addresses"})
+		m.notReadyReason.Store(&raft.Wait{Reason: "looking for a cluster at the listed addresses"})
 	}
 	m.Delays = &DelayMonitor{Env: lr.Env, local: lr, dir: cfg.Dir, probe: &m.probe}
 	m.quorum.leaderless = make(chan struct{}, 1)
@@ -69,16 +69,16 @@ func (m *Monitor) Start(onOutage func(), onSlow func(slow bool)) {
 
 // SetWaitStatus records why this replica is not a voter yet, and logs the reason if it has changed. A reason that
 // persists is logged again as a warning, because it may need an operator.
-func (m *Monitor) SetWaitStatus(w replica.WaitStatus) {
+func (m *Monitor) SetWaitStatus(w raft.Wait) {
 	switch before := m.notReadyReason.Swap(&w); {
-	case before != nil && *before == w:
+	case before != nil && before.Reason == w.Reason && (before.Lost == nil) == (w.Lost == nil):
 		if m.warnWaitAt != 0 && m.Uptime() >= m.warnWaitAt {
 			m.warnWaitAt = 0
 			m.Log.Warn("still not ready", "health", w.Reason)
 		}
-	case w.NoQuorum:
+	case w.Lost != nil:
 		m.warnWaitAt = 0
-		m.Log.Warn("nothing can be locked", "health", w.Reason)
+		m.Log.Warn("nothing can be locked", "health", w.Reason+". "+health.RecoveryAdvice(w.Lost))
 	default:
 		m.warnWaitAt = m.Uptime() + 3*m.UnreachableTimeout()
 		m.Log.Info("not ready yet", "health", w.Reason)
@@ -87,7 +87,7 @@ func (m *Monitor) SetWaitStatus(w replica.WaitStatus) {
 
 // OnNoQuorum implements raft.Events.OnNoQuorum. It stores the engine's recovery advice, because a replica that has no
 // log yet cannot count the voters itself.
-func (m *Monitor) OnNoQuorum(advice string) { m.advice.Store(advice) }
+func (m *Monitor) OnNoQuorum(lost *raft.LostQuorum) { m.lost.Store(lost) }
 
 // Poll implements health.Source. It returns the current health, after updating the recorded outage and starting a
 // probing read if one is due.
@@ -227,23 +227,23 @@ func (m *Monitor) markFailedIfStopped(h *locktype.Health) bool {
 // explain amends h with what this replica is waiting for, or with recovery advice if the quorum is lost because voters
 // have lost their disks.
 func (m *Monitor) explain(h *locktype.Health) {
-	advice, _ := m.advice.Load().(string)
+	lost := m.lost.Load()
 	switch w, graceLeft := m.notReadyReason.Load(), m.local.GraceLeft(); {
 	case m.markIfDiskStalled(h):
 	case graceLeft > 0 && m.local.Manager.AllGroupsInContact():
 		h.Level, h.Since = locktype.HealthStarting, time.Time{}
 		h.Summary = fmt.Sprintf("a new cluster grants no locks for another %v, in case an earlier cluster's leases are still running", graceLeft.Truncate(time.Second)+time.Second)
-	case w != nil && h.Voters == 0 && advice != "":
-		h.Level, h.Summary = locktype.HealthNoMajority, w.Reason+", but too few voters respond. "+advice
+	case w != nil && h.Voters == 0 && lost != nil:
+		h.Level, h.Summary = locktype.HealthNoMajority, w.Reason+", but too few voters respond. "+health.RecoveryAdvice(lost)
 	case w != nil && h.Voters == 0:
-		if h.Level, h.Summary = locktype.HealthStarting, w.Reason; w.NoQuorum {
-			h.Level = locktype.HealthNoMajority
+		if h.Level, h.Summary = locktype.HealthStarting, w.Reason; w.Lost != nil {
+			h.Level, h.Summary = locktype.HealthNoMajority, w.Reason+". "+health.RecoveryAdvice(w.Lost)
 		}
 	case h.Voters == 0:
 		h.Summary = m.notAddedSummary()
 	case h.Level == locktype.HealthNoMajority:
 		if slices.ContainsFunc(h.Replicas, hasLostDisk) {
-			h.Summary += ". " + replica.RecoveryAdvice("`"+errs.BackupCommand(m.dir)+"` here")
+			h.Summary += ". " + health.RecoveryAdvice(&raft.LostQuorum{Dir: m.dir})
 		}
 	case w != nil:
 		h.Level, h.Summary = locktype.HealthStarting, w.Reason+"; "+h.Summary

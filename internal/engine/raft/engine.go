@@ -196,9 +196,8 @@ type Events struct {
 	Admit func(JoinRequest) JoinResponse
 	// Ready reports whether this replica may grant locks.
 	Ready func() bool
-	// OnNoQuorum is called with advice for the operator when too few voters respond at the addresses in Options.Peers,
-	// and with "" when that condition clears.
-	OnNoQuorum func(advice string)
+	// OnNoQuorum is called when too few voters respond at the addresses in Options.Peers, and with nil when enough do.
+	OnNoQuorum func(*LostQuorum)
 }
 
 // A Stream carries frames between two replicas, whole and in order, until one end closes it. At most one Receive may be

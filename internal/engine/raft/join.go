@@ -16,3 +16,12 @@ type JoinResponse struct {
 	DiskIDUsed bool     `json:"spent,omitempty"`    // the disk ID has been in the cluster before, so the process needs a new one
 	Reason     string   `json:"why,omitempty"`      // why the request must be repeated
 }
+
+// A Wait explains why a replica with Options.Peers is not a voter yet.
+type Wait struct {
+	Reason string      // "" if there is no need to wait
+	Lost   *LostQuorum // nil unless a cluster exists, and too few of its voters respond
+}
+
+// A LostQuorum locates the data of a replica that has survived the loss of a quorum. It is zero if none is known.
+type LostQuorum struct{ Address, Dir string }

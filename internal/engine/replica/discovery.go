@@ -89,25 +89,23 @@ func (r *Replica) searchPeers(cfg *Config) {
 			return
 		}
 		if r.shards[0].InContact() || r.transport.raftDisabled.Load() {
-			r.reportRecoveryAdvice("")
+			r.reportLostQuorum(nil)
 			continue
 		}
 		results := probePeers(context.Background(), r.peers, cfg)
 		if moved := r.registry.setDiscovered(replicaAddresses(results, r.self.BootstrapID)); len(moved) > 0 {
 			r.handshake(context.Background(), moved)
 		}
-		r.reportRecoveryAdvice(recoveryAdvice(results, len(cfg.Peers)))
+		r.reportLostQuorum(lostQuorum(results, len(cfg.Peers)))
 	}
 }
 
-// reportRecoveryAdvice passes advice for the operator to the OnNoQuorum callback. An empty string withdraws the earlier
-// advice.
-func (r *Replica) reportRecoveryAdvice(advice string) {
+func (r *Replica) reportLostQuorum(lost *raft.LostQuorum) {
 	r.mu.Lock()
 	report := r.events.OnNoQuorum
 	r.mu.Unlock()
 	if report != nil {
-		report(advice)
+		report(lost)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
@@ -33,12 +34,6 @@ type Joiner struct {
 	allEmptySince time.Time
 
 	dialedByCluster atomic.Bool // a replica of a running cluster has dialed this address
-}
-
-// A WaitStatus explains why a Joiner has no replica ID yet.
-type WaitStatus struct {
-	Reason   string // text for the operator; "" if there is no need to wait
-	NoQuorum bool   // a cluster exists, but too few of its replicas respond
 }
 
 // StoredID returns the ID of the replica whose data is in dir. It returns 0 unless that replica has participated in a
@@ -138,7 +133,7 @@ func (j *Joiner) handleDiscovery(peer.Query) peer.QueryResponse {
 
 // Run blocks until the directory has a replica ID, and returns the configuration for Open. After each round that makes
 // no progress it calls onWait with the reason.
-func (j *Joiner) Run(ctx context.Context, onWait func(WaitStatus)) (Config, error) {
+func (j *Joiner) Run(ctx context.Context, onWait func(raft.Wait)) (Config, error) {
 	delay := min(max(j.cfg.ElectionTimeout/4, 50*time.Millisecond), time.Second)
 	var results []probeResult
 	for j.dir.discovery.Replica == 0 {
@@ -163,16 +158,16 @@ func (j *Joiner) Run(ctx context.Context, onWait func(WaitStatus)) (Config, erro
 }
 
 // advance takes the next step that a round of probe results allows. If there is none, it returns the reason to wait.
-func (j *Joiner) advance(ctx context.Context, results []probeResult) (WaitStatus, error) {
+func (j *Joiner) advance(ctx context.Context, results []probeResult) (raft.Wait, error) {
 	state := j.dir.discovery
 	switch {
 	case len(state.InitialMembers) > 0 && slices.ContainsFunc(results, func(probe probeResult) bool { return probe.isReplica() && probe.BootstrapID == state.BootstrapID }):
-		return WaitStatus{}, j.assignInitialID()
+		return raft.Wait{}, j.assignInitialID()
 	case state.ClusterMayExist:
 		return j.requestJoin(ctx, results)
 	case slices.ContainsFunc(results, func(probe probeResult) bool { return probe.isReplica() || probe.err == nil && probe.SawCluster }):
 		state.ClusterMayExist = true
-		return WaitStatus{}, j.dir.writeDiscovery(state)
+		return raft.Wait{}, j.dir.writeDiscovery(state)
 	}
 	return j.tryBootstrap(results)
 }

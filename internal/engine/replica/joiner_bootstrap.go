@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
@@ -16,23 +17,23 @@ import (
 // directories) and confirms it, that is, agrees to it durably in j.dir.discovery. When all have confirmed the same set,
 // it takes its replica ID in the new cluster. If the set changes after a confirmation, the Joiner confirms the new set
 // only once all peers propose it too.
-func (j *Joiner) tryBootstrap(results []probeResult) (WaitStatus, error) {
+func (j *Joiner) tryBootstrap(results []probeResult) (raft.Wait, error) {
 	if j.cfg.Join {
-		return WaitStatus{Reason: fmt.Sprintf("%s is empty, no cluster answers at the listed addresses, and Join forbids a bootstrap: "+
+		return raft.Wait{Reason: fmt.Sprintf("%s is empty, no cluster answers at the listed addresses, and Join forbids a bootstrap: "+
 			"check Dir and its volume. Unset Join only to begin a new cluster, or to restore a backup", j.dir.path)}, nil
 	}
 	if obstacles := j.bootstrapObstacles(results); len(obstacles) > 0 {
 		j.allEmptySince = time.Time{}
-		return WaitStatus{Reason: fmt.Sprintf("waiting to bootstrap the cluster, which needs all %d addresses: %s",
+		return raft.Wait{Reason: fmt.Sprintf("waiting to bootstrap the cluster, which needs all %d addresses: %s",
 			len(j.cfg.Peers), strings.Join(obstacles, "; "))}, nil
 	}
 	switch alone := len(results) == 0; { // with no peer to probe, only an incoming dial can reveal an existing cluster
 	case alone && j.dialedByCluster.Load():
-		return WaitStatus{Reason: "a running cluster has a member at this address, but Peers lists only this address: give all replicas the same Peers"}, nil
+		return raft.Wait{Reason: "a running cluster has a member at this address, but Peers lists only this address: give all replicas the same Peers"}, nil
 	case alone && time.Since(j.listeningSince) < max(j.cfg.ElectionTimeout, time.Second):
-		return WaitStatus{Reason: "waiting a moment to bootstrap a cluster of one, in case this address belongs to an existing cluster"}, nil
+		return raft.Wait{Reason: "waiting a moment to bootstrap a cluster of one, in case this address belongs to an existing cluster"}, nil
 	case j.cfg.RestoreErr != nil:
-		return WaitStatus{}, j.cfg.RestoreErr
+		return raft.Wait{}, j.cfg.RestoreErr
 	}
 	state := j.dir.discovery
 	members := []initialMember{{j.cfg.Address, state.DiskID}}
@@ -46,18 +47,18 @@ func (j *Joiner) tryBootstrap(results []probeResult) (WaitStatus, error) {
 		j.proposedBootstrapID, j.allEmptySince = bootstrapID, time.Now()
 	}
 	j.dir.mu.Unlock()
-	unconfirmed := WaitStatus{Reason: "waiting to bootstrap the cluster: all peers have empty directories, but not all have confirmed the initial members yet"}
+	unconfirmed := raft.Wait{Reason: "waiting to bootstrap the cluster: all peers have empty directories, but not all have confirmed the initial members yet"}
 	switch {
 	case bootstrapID != state.BootstrapID:
 		// A peer may be about to bootstrap with the previous set, and would need this directory for a quorum.
 		if state.BootstrapID != "" && slices.ContainsFunc(results, func(probe probeResult) bool { return probe.ProposedBootstrap != bootstrapID }) {
 			return unconfirmed, nil
 		}
-		return WaitStatus{}, j.confirm(bootstrapID, members)
+		return raft.Wait{}, j.confirm(bootstrapID, members)
 	case slices.ContainsFunc(results, func(probe probeResult) bool { return probe.ConfirmedBootstrap != bootstrapID }):
 		return unconfirmed, nil
 	}
-	return WaitStatus{}, j.assignInitialID()
+	return raft.Wait{}, j.assignInitialID()
 }
 
 // AllEmptyFor returns how long the addresses in Options.Peers have been known to host no replica of an earlier cluster.

@@ -8,13 +8,14 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
 // requestJoin asks a member to admit this process, whose data directory is empty, to the cluster. Each member limits
 // the rate of its own admissions. requestJoin prefers the leader, so that one limit normally covers the whole cluster.
 // The outcome is stored in the directory's discovery state, which holds its disk ID (random identifier) and, once
 // admitted, its replica ID.
-func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (WaitStatus, error) {
+func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (raft.Wait, error) {
 	admitters := slices.DeleteFunc(slices.Clone(results), func(probe probeResult) bool { return !probe.canAdmit() })
 	if len(admitters) == 0 {
 		return j.explainNoAdmitter(results), nil
@@ -28,7 +29,7 @@ func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (WaitSt
 		why = probe.err.Error()
 	case probe.JoinResponse == nil:
 	case probe.JoinResponse.DiskIDUsed:
-		return WaitStatus{Reason: "waiting to join: this directory is a copy of one that a member has used; retrying with a new disk ID"},
+		return raft.Wait{Reason: "waiting to join: this directory is a copy of one that a member has used; retrying with a new disk ID"},
 			j.dir.writeDiscovery(newDiscoveryState(state.Cluster, state.Address, true /* clusterMayExist */))
 	case probe.JoinResponse.Replica != 0 && probe.JoinResponse.Replica <= math.MaxUint32:
 		// Take the assigned ID and the running cluster's bootstrap ID. Forget any bootstraps that this directory had
@@ -36,18 +37,18 @@ func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (WaitSt
 		state.Replica, state.Replaces, state.BootstrapID = probe.JoinResponse.Replica, probe.JoinResponse.Replaces, probe.BootstrapID
 		state.InitialMembers, state.CommonDiskIDs = nil, nil
 		j.cfg.Logger.Info("joining under a new id: the directory was empty", "replica", state.Replica, "replaces", state.Replaces)
-		return WaitStatus{}, j.dir.writeDiscovery(state)
+		return raft.Wait{}, j.dir.writeDiscovery(state)
 	default:
 		why = probe.JoinResponse.Reason
 	}
-	return WaitStatus{Reason: fmt.Sprintf("waiting to be admitted by %s: %s", address, peer.Printable(why))}, nil
+	return raft.Wait{Reason: fmt.Sprintf("waiting to be admitted by %s: %s", address, peer.Printable(why))}, nil
 }
 
 // explainNoAdmitter explains why no member can accept a join request.
-func (j *Joiner) explainNoAdmitter(results []probeResult) WaitStatus {
+func (j *Joiner) explainNoAdmitter(results []probeResult) raft.Wait {
 	// A member with a quorum would admit this process, unless it was started without Options.Peers.
 	if slices.ContainsFunc(results, func(probe probeResult) bool { return probe.HasQuorum }) {
-		return WaitStatus{Reason: "waiting to be admitted: no member has Options.Peers. Restart a member with that option set"}
+		return raft.Wait{Reason: "waiting to be admitted: no member has Options.Peers. Restart a member with that option set"}
 	}
 	var states []string
 	for _, probe := range results {
@@ -60,8 +61,5 @@ func (j *Joiner) explainNoAdmitter(results []probeResult) WaitStatus {
 		states = append(states, probe.address+": "+state)
 	}
 	reason := peer.Printable("this directory is empty, and waits for a majority of the cluster to admit it (" + strings.Join(states, "; ") + ")")
-	if advice := recoveryAdvice(results, len(j.cfg.Peers)); advice != "" {
-		return WaitStatus{Reason: reason + ". " + advice, NoQuorum: true}
-	}
-	return WaitStatus{Reason: reason}
+	return raft.Wait{Reason: reason, Lost: lostQuorum(results, len(j.cfg.Peers))}
 }

@@ -43,7 +43,7 @@ var mayImport = map[string][]string{
 	"internal/session/admission": {"internal/pkg/errs", "internal/pkg/proc"},
 	"internal/session/quota":     role(),
 	"internal/session":           role("internal/session/...", "internal/protocol", "internal/holdctx"),
-	"internal/cluster/health":    role("internal/engine/peer"),
+	"internal/cluster/health":    role("internal/engine/peer", "internal/engine/raft"),
 	"internal/cluster/local":     role("internal/session", "internal/protocol", "internal/engine/raft"),
 	"internal/cluster/members":   role("internal/cluster/local", "internal/cluster/health", "internal/protocol", "internal/engine/..."),
 	"internal/cluster/backup":    role("internal/cluster/local", "internal/session", "internal/engine/..."),
@@ -52,14 +52,14 @@ var mayImport = map[string][]string{
 	"internal/lockservice":       role("internal/server/tenant", "internal/session", "internal/protocol", "internal/cluster/local", "internal/link"),
 	"internal/server":            role("internal/server/tenant", "internal/protocol", "internal/protocol/mux", "internal/cluster/local", "internal/engine/memlog", "internal/link"),
 	"internal/fast":              role("internal/lockservice", "internal/server/tenant", "internal/client", "internal/server", "internal/session", "internal/protocol", "internal/protocol/mux", "internal/cluster/local", "internal/cluster/members", "internal/engine/memlog", "internal/engine/raft", "internal/link"),
-	"internal/discovery":         role("internal/cluster/backup", "internal/cluster/members", "internal/engine/...", "internal/link"),
+	"internal/discovery":         role("internal/cluster/backup", "internal/cluster/health", "internal/cluster/members", "internal/engine/...", "internal/link"),
 	"internal/node":              role("internal/discovery", "internal/lockservice", "internal/server/tenant", "internal/fast", "internal/client", "internal/server", "internal/session", "internal/session/quota", "internal/protocol", "internal/cluster/...", "internal/engine/...", "internal/holdctx", "internal/link"),
 	".":                          role("internal/node", "internal/cluster/backup", "internal/cluster/members", "internal/holdctx", "internal/session", "internal/session/quota", "internal/protocol", "internal/engine/...", "internal/boottime", "internal/link"),
 
 	// Packages built on the public API.
 	"app":                    {".", "fencing", "internal/node", "internal/pkg/hostport", "internal/typed"},
 	"election":               {"internal/pkg/backoff", "internal/pkg/check", "internal/pkg/cron", "internal/pkg/proc", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
-	"dashboard":              {".", "dashboard/api", "sessions", "fencing", "internal/typed", "internal/node", "internal/protocol"},
+	"dashboard":              {".", "dashboard/api", "sessions", "fencing", "internal/typed", "internal/node", "internal/protocol", "internal/engine/raft", "internal/cluster/health"},
 	"dashboard/...":          {}, // programs that read the JSON link no Raft
 	"cmd/...":                {"internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed"},
 	"adapters/...":           {".", "fencing", "adapters/internal/...", "locktest"},
