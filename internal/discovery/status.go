@@ -3,13 +3,11 @@ package discovery
 import (
 	"cmp"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
-	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/locktype"
 )
@@ -222,28 +220,4 @@ func (in *Instance) joinReasonLocked() string {
 		}
 	}
 	return "Join is set, so this instance founds none. If there is no cluster yet, or most of its voters have ended, start one instance without Join" + silent
-}
-
-// A waitLog logs what an instance waits for. It skips short waits, and repeats itself at growing intervals.
-type waitLog struct {
-	level       slog.Level    // of its first record
-	since, next time.Duration // uptimes; since is 0 while the instance does not wait
-	repeat      backoff.Exponential
-}
-
-func (l *waitLog) update(e *proc.Env, message, reason string) {
-	switch now := e.Uptime(); {
-	case reason == "":
-		l.since = 0
-	case l.since == 0:
-		l.since, l.next = now, now+e.UnreachableTimeout()
-		l.repeat = backoff.Exponential{Min: 5 * e.UnreachableTimeout(), Max: 10 * time.Minute}
-	case now >= l.next:
-		level := l.level
-		if now-l.since > l.repeat.Min { // longer than a founding takes
-			level = slog.LevelWarn
-		}
-		e.Log.Log(e.Ctx, level, message, "health", reason)
-		l.next = now + l.repeat.Next()
-	}
 }

@@ -105,12 +105,3 @@ func (in *Instance) addStatus(s *locktype.Status) {
 	in.Client.addStatus(s)
 	in.discovery.AddStatus(s)
 }
-
-func (in *Instance) addStats(s *locktype.Stats) {
-	in.Client.addStats(s)
-	if h := in.hosted(); h != nil {
-		r := h.node.Stats()
-		s.Applies, s.Syncs, s.Expiries, s.MemberChanges = r.Applies, r.Syncs, r.Expiries, r.MemberChanges
-		s.SlotsOwned, s.Links, s.PassedOn, s.Hosted = r.SlotsOwned, r.Links, r.PassedOn, r.Hosted
-	}
-}

@@ -1,0 +1,79 @@
+package discovery
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+)
+
+// exchangeLoop exchanges reports until the instance stops, and founds a cluster when that is due.
+func (in *Instance) exchangeLoop() {
+	const minPauseDivisor = 100 // keeps reports that contradict each other from causing a busy loop
+	var waiting, listProblem waitLog
+	rival, clock := waitLog{level: slog.LevelWarn}, waitLog{level: slog.LevelWarn}
+	wasAlone := false
+	for interval := in.unit() / 4; in.sleepAtLeast(in.unit()/minPauseDivisor, interval, in.wake); {
+		in.mu.Lock()
+		in.checkPauseLocked()
+		in.maybeResumeLocked()
+		for _, address := range in.targetsLocked() {
+			in.startExchangeLocked(address)
+		}
+		in.forgetContactsLocked()
+		in.leadClocksLocked()
+		in.maybeFoundLocked()
+		interval = in.exchangeIntervalLocked()
+		reason, outage := in.waitReasonLocked(), ""
+		if !in.hasLeaderLocked() || !in.following.ran || in.pause.blocks() {
+			outage = reason
+		}
+		listWarning, rivalWarning, clockWarning := in.listWarningLocked(), in.rivalWarningLocked(), in.clockWarningLocked()
+		isAlone, address := in.isAloneLocked(), in.address
+		in.mu.Unlock()
+		in.cfg.OnOutage(outage)
+		waiting.update(in.Env, "not ready", reason)
+		listProblem.update(in.Env, "the list of instances is unusable", listWarning)
+		rival.update(in.Env, "the list of instances leads to another cluster", rivalWarning)
+		clock.update(in.Env, "the clocks of the instances differ", clockWarning)
+		if isAlone && !wasAlone {
+			in.Log.Warn(aloneWarning, "address", address)
+		}
+		wasAlone = isAlone
+	}
+}
+
+// exchangeIntervalLocked returns the time until the next round of exchanges. During a long wait only the founder and the
+// replicas keep the short one, so that many instances do not load the few that could end it.
+func (in *Instance) exchangeIntervalLocked() time.Duration {
+	isBystander := in.hosted == nil && in.list.has(in.address) && !in.isFounderLocked()
+	if in.isSteadyLocked() || isBystander && in.following.quiet(in.Uptime()) > settleFactor*in.unit() {
+		return in.schedule.Until(in.unit())
+	}
+	return in.unit() / 4
+}
+
+// A waitLog logs what an instance waits for. It skips short waits, and repeats itself at growing intervals.
+type waitLog struct {
+	level       slog.Level    // of its first record
+	since, next time.Duration // uptimes; since is 0 while the instance does not wait
+	repeat      backoff.Exponential
+}
+
+func (l *waitLog) update(e *proc.Env, message, reason string) {
+	switch now := e.Uptime(); {
+	case reason == "":
+		l.since = 0
+	case l.since == 0:
+		l.since, l.next = now, now+e.UnreachableTimeout()
+		l.repeat = backoff.Exponential{Min: 5 * e.UnreachableTimeout(), Max: 10 * time.Minute}
+	case now >= l.next:
+		level := l.level
+		if now-l.since > l.repeat.Min { // longer than a founding takes
+			level = slog.LevelWarn
+		}
+		e.Log.Log(e.Ctx, level, message, "health", reason)
+		l.next = now + l.repeat.Next()
+	}
+}
