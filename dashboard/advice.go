@@ -85,3 +85,13 @@ func stepAfterFailure(d raft.Deployment, err error) string {
 	}
 	return "Correct the cause that the error names, and restart this process. Its log may say more."
 }
+
+// status returns the node's status and the operator's next step. quorumErr is the result of a quorum check, which can fail
+// before the node has noticed the loss.
+func (h *handler) status(quorumErr error) (s quorumlock.Status, step string) {
+	before := h.node.Status()
+	if s = before; quorumErr != nil && s.Err == nil && s.Health.Level != quorumlock.HealthStarting {
+		s.Health.Level, s.Health.Summary = quorumlock.HealthNoMajority, quorumErr.Error()
+	}
+	return s, nextStep(h.deployment(), s.Health.Level, before)
+}
