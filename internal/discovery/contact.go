@@ -79,6 +79,7 @@ func (in *Instance) forgetContactsLocked() {
 			delete(in.contacts, address)
 		}
 	}
+	in.forgetNamesLocked()
 }
 
 // dial opens a stream to the instance at address.

@@ -115,7 +115,7 @@ func (in *Instance) startExchangeLocked(address string) {
 func (in *Instance) reportLocked() *report {
 	in.seq++
 	r := &report{
-		Instance: in.id, Seq: in.seq, Revision: in.revision,
+		Instance: in.id, Seq: in.seq, Revision: in.revision, Host: in.names.own,
 		Address: in.address, Zone: in.cfg.Engine.Zone, Uptime: in.Uptime(), Groups: in.cfg.Engine.Groups, Level: in.MaxLevel,
 		Age: in.ageLocked(), Machine: in.cfg.Engine.BootID, Resuming: in.resuming != nil,
 		Leaving: in.leaving || in.moving, Available: in.isAvailableLocked(), CannotFound: in.cfg.Engine.Join || in.Uptime() < in.hostAfter,
@@ -130,6 +130,9 @@ func (in *Instance) reportLocked() *report {
 	}
 	if r.Replica != nil {
 		r.Sightings[r.Replica.ID] = sightingReport{Age: r.Uptime, List: r.List}
+	}
+	if in.learnNamesLocked(r); r.Cluster != nil && (in.following.leader == in.address || !in.hasLeaderLocked()) {
+		r.Hosts = in.memberHostsLocked(r.Cluster)
 	}
 	return r
 }
@@ -148,6 +151,7 @@ func (in *Instance) observe(m *message) {
 		return // it was overtaken on another stream
 	}
 	c.report, c.listsUs, c.heardAt, c.err = r, m.ListsYou, in.Uptime(), nil
+	in.learnNamesLocked(r)
 	if r.running() {
 		c.runningAt = c.heardAt
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -51,6 +52,7 @@ type Instance struct {
 	*proc.Env
 	cfg       Config
 	id        string
+	names     hostnames
 	dir       *directory
 	recorder  recorder
 	schedule  raft.Schedule                  // shared with the hosted replica
@@ -106,6 +108,8 @@ func New(cfg Config) (*Instance, error) {
 		wake: make(chan struct{}, 1), replan: make(chan struct{}, 1), joined: make(chan struct{}),
 	}
 	in.list.rooted, in.clocks.compared = make(map[string]bool), make(chan struct{})
+	hostname, _ := os.Hostname() // without one, the address names the instance
+	in.names.own, in.names.byAddress = cleanHost(cmp.Or(cfg.Engine.Host, hostname)), make(map[string]string)
 	in.list.maxAge = in.Discovery.AnswerAge
 	in.cfg.Engine.Schedule = &in.schedule
 	in.lookUpAsListed()

@@ -72,6 +72,10 @@ type report struct {
 	Rival    string `json:"rival,omitempty"`    // where a rival runs, if its own cluster has not run yet
 	Replaced string `json:"replaced,omitempty"` // ID of a cluster that must end, since one with higher tokens has run
 
+	// These fields are only shown to operators. Release 6691710f omits them.
+	Host  string            `json:"host,omitempty"`
+	Hosts map[uint64]string `json:"hosts,omitempty"` // of the members; set by the leader, and by all while there is none
+
 	// These times are in Unix milliseconds.
 	Clock      int64 `json:"clock,omitempty"`       // its wall clock
 	AgreedTime int64 `json:"agreed_time,omitempty"` // the time on which most clocks agree, if they do
