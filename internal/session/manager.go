@@ -44,9 +44,7 @@ type Manager struct {
 	lastContact    atomic.Int64                           // when all groups were last seen to have a quorum, by Env.Uptime
 	outage         atomic.Pointer[locktype.NoQuorumError] // the current loss of quorum, or nil
 	explanation    atomic.Pointer[locktype.NoQuorumError] // see ExplainOutage
-	work           chan *Group                            // passes groups that have commands to propose to idle sender goroutines
 	started        chan struct{}                          // closed by Start
-	renewWake      chan struct{}                          // makes renewLoop recompute which renewals are due
 
 	// Env.Mu guards the fields below.
 	self                        sessions.ID   // replica ID and epoch of this incarnation; Seq is 0
@@ -83,6 +81,10 @@ type roleConfig struct {
 	newMachine  func(maxLevel byte) *machine.Machine
 	wakePool    *sync.Pool // see newWakeChan; per node, since channels cannot cross synctest bubbles
 
+	// These are nil in a slot, which has neither idle senders nor a renewLoop.
+	work      chan *Group   // passes groups that have commands to propose to idle senders; has room for senderPoolSize
+	renewWake chan struct{} // makes renewLoop recompute which renewals are due
+
 	admissionGate  *admission.Gate                    // admission control for the whole node
 	admissionLane  int                                // this manager's lane (queue) in the gate
 	observeLatency func(lane int, s admission.Sample) // receives the latency of each batch; may be nil
@@ -106,6 +108,7 @@ func New(e *proc.Env, cfg Config, b Backend) *Manager {
 			maxInFlight: limits.MaxInflightBatches, senderPoolSize: limits.MaxInflightBatches, mayBundle: cfg.Replicated,
 			batchBackoff: backoff.Default(), nonBatchBackoff: backoff.Default(),
 		},
+		work: make(chan *Group, limits.MaxInflightBatches), renewWake: make(chan struct{}, 1),
 		admissionGate: admission.New(e, shard.Slots),
 	})
 }
@@ -116,9 +119,6 @@ func newManager(e *proc.Env, cfg Config, b Backend, role roleConfig) *Manager {
 		sessions:    make(map[uint64]*Session),
 		started:     make(chan struct{}),
 		idleSenders: role.sending.senderPoolSize,
-	}
-	if isSlot := role.strictInContact != nil; !isSlot { // a slot has neither idle senders nor a renewLoop
-		m.work, m.renewWake = make(chan *Group, role.sending.senderPoolSize), make(chan struct{}, 1)
 	}
 	for i := range cfg.Groups {
 		m.groups = append(m.groups, newGroup(m, i))

@@ -62,6 +62,7 @@ func NewRemote(e *proc.Env, cfg Config, processTTL time.Duration, resumable bool
 			maxInFlight: limits.MaxInflightBatches, senderPoolSize: limits.MaxInflightBatches, keepOrder: true,
 			maxInlineCommands: maxInlineCommands, push: l.Push, batchBackoff: linkBackoff(e), nonBatchBackoff: linkBackoff(e),
 		},
+		work: make(chan *Group, limits.MaxInflightBatches), renewWake: make(chan struct{}, 1),
 		admissionGate: gate, admissionLane: StrictLane, observeLatency: gate.Observe,
 		processTTL: processTTL, maxSessions: limits.MaxClientSessions, resumable: resumable,
 	})
