@@ -118,11 +118,8 @@ func (s situation) voteChanges() (steps []step) {
 	silent := unwanted.filter(func(m instanceInfo) bool { return m.silent })
 	missing := wanted.filter(func(m instanceInfo) bool { return !m.voting && len(voters) < limits.MaxVoters })
 	isOverdue := unwanted.has(func(m instanceInfo) bool { return m.overdue })
-	// A new leader may have no report of a voter. It then passes for proven, but is no reason to raise the quorum with newcomers.
-	isUncertain := len(voters)%2 == 1 && len(wanted) > 2*s.killed+1 && len(missing) > 0 && missing[0].isNewcomer() &&
-		wanted.has(func(m instanceInfo) bool { return m.age == 0 })
 	// Only a loss of votes, or of the proven quorum, is worth waiting for a better choice.
-	waits := s.isUnsettled() && !s.overdue && !isOverdue && (len(wanted) < len(voters) || !wanted.has(instanceInfo.isProven) || isUncertain)
+	waits := s.isUnsettled() && !s.overdue && !isOverdue && (len(wanted) < len(voters) || !wanted.has(instanceInfo.isProven) || s.isUncertain(voters, wanted, missing))
 	switch {
 	case len(silent) > 0 && (!waits || len(voters)%2 == 0): // first, since the others may be needed for the quorum until then
 		return []step{{stepRemove, silent[0].id, silent[0].address, "it is silent"}}
@@ -139,6 +136,16 @@ func (s situation) voteChanges() (steps []step) {
 		return steps
 	}
 	return append(steps, s.retirement(unwanted)...)
+}
+
+// isUncertain reports whether the next promotion may rest on a wrong guess. A member of which a new leader has no report
+// passes for proven, but is no reason to raise the quorum with newcomers.
+func (s situation) isUncertain(voters, wanted, missing instanceInfos) bool {
+	raisesQuorum := len(voters)%2 == 1
+	isJustifiedByKilled := len(wanted) <= 2*s.killed+1
+	promotesNewcomer := len(missing) > 0 && missing[0].isNewcomer()
+	lacksReport := wanted.has(func(m instanceInfo) bool { return m.age == 0 })
+	return raisesQuorum && !isJustifiedByKilled && promotesNewcomer && lacksReport
 }
 
 // retirement returns the step that retires one of the unwanted voters. The leader goes late, so that leadership moves once.
