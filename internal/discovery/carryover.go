@@ -42,7 +42,7 @@ func (in *Instance) collectCarryover(ctx context.Context, grace time.Duration) (
 		if replica.StoredID(path) == 0 {
 			return nil
 		}
-		if err := c.AddDirectory(path, grace); err != nil { // no guarantee depends on it
+		if err := c.AddDirectory(path, grace, in.Discovery.MinGrace()); err != nil { // no guarantee depends on it
 			in.Log.Warn("the new cluster does not take over the state of the former replica", "err", err)
 		}
 		return nil
@@ -71,7 +71,7 @@ func (in *Instance) readBackup() error {
 		return fmt.Errorf("quorumlock: backup cannot be read: %w", err)
 	}
 	defer func() { _ = f.Close() }()
-	if err := in.carryover.AddBackup(f, min(in.cfg.Grace, in.Discovery.MinGrace())); err != nil {
+	if err := in.carryover.AddBackup(f, min(in.cfg.Grace, in.Discovery.MinGrace()), in.Discovery.MinGrace()); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil

@@ -34,8 +34,9 @@ type Carryover struct {
 }
 
 // AddBackup merges a backup into c. grace is how long the new cluster waits before it grants anything. A lock whose
-// holder has a longer TTL gets a lock delay, so that the other locks need not wait for that holder.
-func (c *Carryover) AddBackup(r io.Reader, grace time.Duration) error {
+// holder has a longer TTL gets a lock delay, so that the other locks need not wait for that holder. minGrace is the
+// shortest grace period that any founder may have.
+func (c *Carryover) AddBackup(r io.Reader, grace, minGrace time.Duration) error {
 	var read Carryover // the data counts only once the checksum is verified
 	var groups []*holdReader
 	_, err := readBackup(r, func(h wire.SnapshotHead) {
@@ -44,7 +45,7 @@ func (c *Carryover) AddBackup(r io.Reader, grace time.Duration) error {
 		for _, j := range h.Jobs {
 			read.addTick(wire.JobRecord{Job: j.Name, Tick: j.Tick, At: j.At})
 		}
-	}, func(lock *queue.Queue) { groups[len(groups)-1].addLock(lock, grace) })
+	}, func(lock *queue.Queue) { groups[len(groups)-1].addLock(lock, grace, minGrace) })
 	if err != nil {
 		return err
 	}
@@ -56,7 +57,7 @@ func (c *Carryover) AddBackup(r io.Reader, grace time.Duration) error {
 }
 
 // AddDirectory is like AddBackup for the directory of a stopped replica.
-func (c *Carryover) AddDirectory(dir string, grace time.Duration) error {
+func (c *Carryover) AddDirectory(dir string, grace, minGrace time.Duration) error {
 	s, err := replica.OpenStopped(dir)
 	if err != nil {
 		return err
@@ -67,7 +68,7 @@ func (c *Carryover) AddDirectory(dir string, grace time.Duration) error {
 		defer close(written)
 		_ = w.CloseWithError(WriteStopped(s, w)) // always returns nil
 	}()
-	err = errors.Join(c.AddBackup(r, grace), r.Close())
+	err = errors.Join(c.AddBackup(r, grace, minGrace), r.Close())
 	<-written
 	return errors.Join(err, s.Close())
 }

@@ -117,12 +117,12 @@ type holdReader struct {
 }
 
 // addLock records the lock's running delays, and for each holder its lease beyond grace and its time limits.
-func (r *holdReader) addLock(lock *queue.Queue, grace time.Duration) {
+func (r *holdReader) addLock(lock *queue.Queue, grace, minGrace time.Duration) {
 	var elapsed time.Duration // of a lock delay, at the end of the grace period
 	if strings.HasPrefix(lock.Name, shard.OwnershipLockPrefix) && !isMarker(lock.Name) {
 		// A slot's delay counts from its owner's last renewal, not from the loss. If this founding fails, the next may have
 		// the shortest grace period.
-		elapsed = min(grace, limits.DefaultSessionTTL)
+		elapsed = min(grace, minGrace)
 	}
 	for _, d := range lock.Delays() {
 		r.running[d.ID] = wire.NamedDelay{Name: lock.Name, For: max(d.For-elapsed, 0)}

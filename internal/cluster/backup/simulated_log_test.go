@@ -485,13 +485,14 @@ func TestGracePeriodCountsTowardsTheDelayOfASlot(t *testing.T) {
 		require.NoError(t, err)
 		var file bytes.Buffer
 		require.NoError(t, nodes[1].Admin().Backup(simtest.Soon(t), &file))
-		delays := func(grace time.Duration) map[string]time.Duration {
+		delays := func(grace, minGrace time.Duration) map[string]time.Duration {
 			var c backup.Carryover
-			require.NoError(t, c.AddBackup(bytes.NewReader(file.Bytes()), grace))
+			require.NoError(t, c.AddBackup(bytes.NewReader(file.Bytes()), grace, minGrace))
 			return c.Holds[""]
 		}
-		require.Equal(t, map[string]time.Duration{"job": time.Second}, delays(10*time.Second))
+		require.Equal(t, map[string]time.Duration{"job": time.Second}, delays(10*time.Second, 10*time.Second))
 		const ownerTTL, slotDelay, grace = 5 * time.Second, 4 * time.Second, time.Second
-		require.Equal(t, ownerTTL-grace+slotDelay-grace, delays(grace)[shard.SlotName(0)])
+		require.Equal(t, ownerTTL-grace+slotDelay-grace, delays(grace, 10*time.Second)[shard.SlotName(0)])
+		require.Equal(t, slotDelay-grace, delays(10*time.Second, grace)[shard.SlotName(0)], "the next founder may wait less")
 	})
 }
