@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
@@ -11,24 +12,26 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// bootstrapState tracks whether the peers were configured to bootstrap the same cluster as this replica. It is guarded
-// by Replica.mu.
+// A bootstrap tracks whether the peers were configured to bootstrap the same cluster as this replica.
 //
 // An initial member starts participating (exchanging Raft messages) once a quorum of the initial members is known to
 // have the same Options.Members, and these outnumber the replicas with a conflicting configuration. Until then a
 // restart treats its data directory as empty, so its options can still be corrected. The fields named Bootstrapped, in
 // handshakes and rejections, say whether a peer participates.
 //
-// While some initial members are missing, the replica also waits until its listener has been open for
-// Replica.bootstrapWait. A cluster with a different member list may already be running. Within that time, each of its
-// replicas that lists this one attempts a handshake, which reveals the conflict.
-type bootstrapState struct {
-	listeningSince        time.Time                    // when this replica started to listen; zero before
-	participating         bool                         // this replica exchanges Raft messages
+// While some initial members are missing, the replica also waits. A cluster with a different member list may already be
+// running. Meanwhile each of its replicas that lists this one attempts a handshake, which reveals the conflict.
+type bootstrap struct {
+	self   *peer.Identity
+	others func() []uint64 // see Replica.otherInitialMembers
+	wait   time.Duration   // for missing initial members
+
+	mu                    *sync.Mutex // the replica's
+	participating         bool
+	conflictReported      bool                         // the conflicts have been reported as this replica's failure
 	sameConfig            map[uint64]bool              // has a key for each initial member with the same Members; true if it participates
 	conflicts             map[uint64]bootstrapConflict // replicas with a different configuration
 	unverifiedRejectionAt time.Time                    // when a rejection last came from a peer not proven to be in this cluster
-	conflictReported      bool                         // the conflicts have been reported as this replica's failure
 	changed               chan struct{}                // signaled when sameConfig or conflicts changes
 }
 
@@ -40,30 +43,32 @@ type bootstrapConflict struct {
 
 const minConflictTTL = 30 * time.Second
 
-// conflictTTL returns how long a rejection counts unless it is repeated. A live peer repeats it within r.bootstrapWait.
-func (r *Replica) conflictTTL() time.Duration { return max(minConflictTTL, r.bootstrapWait) }
+// conflictTTL returns how long a rejection counts unless it is repeated. A live peer repeats it within b.wait.
+func (b *bootstrap) conflictTTL() time.Duration { return max(minConflictTTL, b.wait) }
 
-func newBootstrapState() bootstrapState {
-	return bootstrapState{sameConfig: make(map[uint64]bool), conflicts: make(map[uint64]bootstrapConflict), changed: make(chan struct{}, 1)}
-}
-
-// onHandshake is called by the transport after each successful handshake with a peer.
-func (r *Replica) onHandshake(other peer.Identity) {
-	r.registry.clearDiscoveredAddress(other.Replica) // the handshake has supplied the peer's current address
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.bootstrap.conflicts, other.Replica)
-	if other.MembersHash != 0 && other.MembersHash == r.self.MembersHash {
-		r.bootstrap.sameConfig[other.Replica] = other.Bootstrapped
+func (b *bootstrap) recordHandshake(other peer.Identity) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.conflicts, other.Replica)
+	if other.MembersHash != 0 && other.MembersHash == b.self.MembersHash {
+		b.sameConfig[other.Replica] = other.Bootstrapped
 	}
-	proc.Signal(r.bootstrap.changed)
+	proc.Signal(b.changed)
 }
 
-// recordConflictLocked records that a peer has a different configuration. The caller must hold r.mu.
-func (r *Replica) recordConflictLocked(rejection *peer.Rejection) {
-	delete(r.bootstrap.sameConfig, rejection.By)
-	r.bootstrap.conflicts[rejection.By] = bootstrapConflict{rejection, time.Now()}
-	proc.Signal(r.bootstrap.changed)
+func (b *bootstrap) recordRejection(rejection *peer.Rejection) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if rejection.Code == peer.CodeBootstrapMismatch || rejection.Code == peer.CodeGroupCountMismatch {
+		delete(b.sameConfig, rejection.By)
+		b.conflicts[rejection.By] = bootstrapConflict{rejection, time.Now()}
+		proc.Signal(b.changed)
+	}
+	// An unverified rejection may come from another cluster. The transport has already replaced its code with one that
+	// is not fatal, so such a rejection only delays a bootstrap.
+	if rejection.Unverified {
+		b.unverifiedRejectionAt = time.Now()
+	}
 }
 
 // otherInitialMembers returns the initial members other than this replica, except those that were removed.
@@ -76,33 +81,32 @@ func (r *Replica) otherInitialMembers() (others []uint64) {
 	return others
 }
 
-// recentConflictsLocked returns the unexpired rejections from peers with a different configuration. The caller must
-// hold r.mu.
-func (r *Replica) recentConflictsLocked() (rejections []*peer.Rejection) {
-	for _, id := range slices.Sorted(maps.Keys(r.bootstrap.conflicts)) {
-		if conflict := r.bootstrap.conflicts[id]; time.Since(conflict.at) < r.conflictTTL() {
+// recentConflictsLocked returns the unexpired rejections from peers with a different configuration.
+func (b *bootstrap) recentConflictsLocked() (rejections []*peer.Rejection) {
+	for _, id := range slices.Sorted(maps.Keys(b.conflicts)) {
+		if conflict := b.conflicts[id]; time.Since(conflict.at) < b.conflictTTL() {
 			rejections = append(rejections, conflict.Rejection)
 		}
 	}
 	return rejections
 }
 
-// checkBootstrapConflicts returns an error if this replica must stop because of its configuration: more than half of
+// checkConflicts returns an error if this replica must stop because of its configuration: more than half of
 // the other initial members conflict with it, or a conflicting member already participates while this replica does not.
 // A minority of conflicting peers that do not participate is not an error, since either side may be the misconfigured
 // one.
 //
 // While this replica is an initial member that does not participate yet, any peer whose Members include it also counts
 // as an initial member. Afterward such peers are ignored, because any number of them could be started by mistake.
-func (r *Replica) checkBootstrapConflicts() error {
-	others := r.otherInitialMembers()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	isInitialMember := r.self.MembersHash != 0
+func (b *bootstrap) checkConflicts() error {
+	others := b.others()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	isInitialMember := b.self.MembersHash != 0
 	var rejections []*peer.Rejection
-	for _, rejection := range r.recentConflictsLocked() {
+	for _, rejection := range b.recentConflictsLocked() {
 		counts := slices.Contains(others, rejection.By)
-		if !counts && !r.bootstrap.participating && isInitialMember && slices.Contains(rejection.Members, r.id) {
+		if !counts && !b.participating && isInitialMember && slices.Contains(rejection.Members, b.self.Replica) {
 			others, counts = append(others, rejection.By), true
 		}
 		if counts {
@@ -111,11 +115,11 @@ func (r *Replica) checkBootstrapConflicts() error {
 	}
 	firstParticipating := slices.IndexFunc(rejections, func(rejection *peer.Rejection) bool { return rejection.Bootstrapped })
 	switch {
-	case firstParticipating >= 0 && !r.bootstrap.participating:
-		return r.bootstrapError(rejections[firstParticipating], rejections)
+	case firstParticipating >= 0 && !b.participating:
+		return b.conflictError(rejections[firstParticipating], rejections)
 	case 2*len(rejections) > len(others):
-		return r.bootstrapError(slices.MaxFunc(rejections, func(a, b *peer.Rejection) int {
-			return len(rejectersWithSameReason(a, rejections)) - len(rejectersWithSameReason(b, rejections))
+		return b.conflictError(slices.MaxFunc(rejections, func(x, y *peer.Rejection) int {
+			return len(rejectersWithSameReason(x, rejections)) - len(rejectersWithSameReason(y, rejections))
 		}), rejections)
 	}
 	return nil
@@ -133,32 +137,32 @@ func rejectersWithSameReason(target *peer.Rejection, all []*peer.Rejection) (by 
 
 // recentlyRejectedByUnverifiedPeer reports whether a peer that had not proved that it belongs to this cluster recently
 // rejected this replica. Such a rejection is not fatal, but the sender may belong to the cluster after all.
-func (r *Replica) recentlyRejectedByUnverifiedPeer() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return time.Since(r.bootstrap.unverifiedRejectionAt) < r.conflictTTL()
+func (b *bootstrap) recentlyRejectedByUnverifiedPeer() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return time.Since(b.unverifiedRejectionAt) < b.conflictTTL()
 }
 
-// mayParticipate reports whether this initial member may start participating. See bootstrapState for the rule.
-func (r *Replica) mayParticipate() bool {
-	others, unverifiedRejection := r.otherInitialMembers(), r.recentlyRejectedByUnverifiedPeer()
-	r.mu.Lock()
-	defer r.mu.Unlock()
+// mayParticipate reports whether this initial member may start participating. It has been listening for waited.
+func (b *bootstrap) mayParticipate(waited time.Duration) bool {
+	others, unverifiedRejection := b.others(), b.recentlyRejectedByUnverifiedPeer()
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	agree := 1
 	for _, id := range others {
-		participates, agrees := r.bootstrap.sameConfig[id]
-		if participates && !r.bootstrap.conflictReported {
+		participates, agrees := b.sameConfig[id]
+		if participates && !b.conflictReported {
 			return true
 		}
 		if agrees {
 			agree++
 		}
 	}
-	conflicts := r.recentConflictsLocked()
+	conflicts := b.recentConflictsLocked()
 	conflictParticipates := slices.ContainsFunc(conflicts, func(rejection *peer.Rejection) bool { return rejection.Bootstrapped })
 	allAgree := agree == 1+len(others)
-	waitOver := !r.bootstrap.listeningSince.IsZero() && time.Since(r.bootstrap.listeningSince) >= r.bootstrapWait && !unverifiedRejection
-	return !conflictParticipates && !r.bootstrap.conflictReported && 2*agree > 1+len(others) && agree > len(conflicts) && (allAgree || waitOver)
+	waitOver := waited >= b.wait && !unverifiedRejection
+	return !conflictParticipates && !b.conflictReported && 2*agree > 1+len(others) && agree > len(conflicts) && (allAgree || waitOver)
 }
 
 const maxBootstrapBackoff = 5 * time.Second
@@ -167,18 +171,15 @@ const maxBootstrapBackoff = 5 * time.Second
 // members periodically, to learn when one of them participates. That member may have formed a quorum with members that
 // this replica cannot reach.
 func (r *Replica) awaitParticipation() {
-	r.mu.Lock()
-	r.bootstrap.listeningSince = time.Now()
-	r.mu.Unlock()
-	waitOver := time.After(r.bootstrapWait)
+	start, waitOver := time.Now(), time.After(r.bootstrap.wait)
 	r.logger.Info("waiting to bootstrap the cluster: all initial members are needed until at_most has passed, and then a majority is enough",
-		"at_most", r.bootstrapWait, "members", sortedIDs(r.dir.identity.InitialMembers))
+		"at_most", r.bootstrap.wait, "members", r.self.Members)
 	var err error
 	delay := probeTimeout(r.electionTimeout)
 	retry := backoff.Exponential{Min: 2 * delay, Max: maxBootstrapBackoff}
 	for err == nil {
-		if r.mayParticipate() { // the last responses may be seconds old
-			if err = r.reprobeInitialMembers(); err == nil && r.mayParticipate() {
+		if r.bootstrap.mayParticipate(time.Since(start)) { // the last responses may be seconds old
+			if err = r.reprobeInitialMembers(); err == nil && r.bootstrap.mayParticipate(time.Since(start)) {
 				err = r.startParticipating()
 				break
 			}
@@ -195,13 +196,7 @@ func (r *Replica) awaitParticipation() {
 		}
 	}
 	if err != nil {
-		r.logger.Error("this replica has failed", "err", err)
-		r.mu.Lock()
-		notify := r.events.OnFailure
-		r.mu.Unlock()
-		if notify != nil {
-			notify(err)
-		}
+		r.reportFailure(err)
 	}
 }
 
@@ -220,15 +215,15 @@ func (r *Replica) startParticipating() error {
 	return nil
 }
 
-// bootstrapError returns the error for a replica whose bootstrap configuration conflicts with that of its peers.
-func (r *Replica) bootstrapError(rejection *peer.Rejection, all []*peer.Rejection) error {
+// conflictError returns the error for a replica whose bootstrap configuration conflicts with that of its peers.
+func (b *bootstrap) conflictError(rejection *peer.Rejection, all []*peer.Rejection) error {
 	remedy := "correct the wrong options and restart those replicas; empty the directory of a replica that was started by mistake"
 	if rejection.Code == peer.CodeGroupCountMismatch {
 		return fmt.Errorf("%w: %w. All replicas need the same Options.Groups: %s", ErrGroups, rejection, remedy)
 	}
-	own := sortedIDs(r.dir.identity.InitialMembers)
+	own := b.self.Members
 	return fmt.Errorf("%w: %w. This one, replica %d, has Members %v; %s. All initial members need the same Members (and the same Options.Restore, or none) from their first start on: %s%s",
-		ErrMembers, rejection, r.id, own, compareMembers(rejectersWithSameReason(rejection, all), own, rejection.Members), remedy, addReplicaHint(own, rejection))
+		ErrMembers, rejection, b.self.Replica, own, compareMembers(rejectersWithSameReason(rejection, all), own, rejection.Members), remedy, addReplicaHint(own, rejection))
 }
 
 // compareMembers describes the difference between two member lists: own is this replica's, and other is the one that

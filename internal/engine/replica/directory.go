@@ -35,8 +35,8 @@ type directory struct {
 	lock     *os.File
 	identity manifestFile
 
-	discovery      discoveryState // zero if there is no discovery file; guarded by mu
-	hasPeersOption bool           // Options.Peers is set, so an empty directory rejoins automatically
+	discovery  discoveryState // zero if there is no discovery file; guarded by mu
+	deployment raft.Deployment
 
 	mu            sync.Mutex       // guards discovery, identity.State and identity.Removed
 	bootHistory   peer.BootHistory // the boots of this directory, including the current one
@@ -80,7 +80,7 @@ func acquireDirectory(cfg Config, check func(*directory, Config) error) (*direct
 	if err != nil {
 		return nil, err
 	}
-	d := &directory{path: path, lock: lock, hasPeersOption: len(cfg.Peers) > 0}
+	d := &directory{path: path, lock: lock, deployment: cfg.Deployment}
 	if err = d.readDiscovery(); err == nil {
 		err = check(d, cfg)
 	}
@@ -277,7 +277,7 @@ func (d *directory) markRemoved() error {
 }
 
 func (d *directory) removedError() error {
-	if d.hasPeersOption {
+	if d.deployment == raft.WithPeers {
 		return fmt.Errorf("%w: replica %d was removed from cluster %q. To rejoin under a new id, empty %s and restart",
 			raft.ErrRemoved, d.identity.Replica, d.identity.Cluster, d.path)
 	}
@@ -293,7 +293,7 @@ func (d *directory) damageError(damage error) error {
 		return fmt.Errorf("%w: %w. Correct its owner or mode", ErrDirectory, damage)
 	}
 	instead := "replace it with a replica with a new id (ReplaceReplica)"
-	if _, err := os.Stat(d.file(discoveryName)); d.hasPeersOption || err == nil { // offline tools have no Options, so check the file too
+	if _, err := os.Stat(d.file(discoveryName)); d.deployment == raft.WithPeers || err == nil { // offline tools have no Options, so check the file too
 		instead = "set " + d.path + " aside and restart with an empty directory"
 	}
 	return fmt.Errorf("%w: %w. Restore the files exactly as this replica last wrote them, or abandon the replica: %s. "+

@@ -12,7 +12,7 @@ import (
 // exchanged.
 func (r *Replica) shouldDiscardDirectory() bool {
 	r.mu.Lock()
-	rejected := r.startRejected || r.failedPermanently || r.removed || r.bootstrap.conflictReported
+	rejected := r.failure != nil || r.removed || r.bootstrap.conflictReported
 	r.mu.Unlock()
 	identity := &r.dir.identity
 	// Epoch counts the starts, and PeerEpochs has an entry for each peer after a successful handshake. A replica that

@@ -32,17 +32,15 @@ func (r *Replica) handleDiscovery(cfg *Config, q peer.Query) peer.QueryResponse 
 	running, participating, admit, ready := r.running && !r.closed, r.bootstrap.participating, r.events.Admit, r.events.Ready
 	r.mu.Unlock()
 	resp.Replica, resp.BootstrapID, resp.Dir = r.id, r.self.BootstrapID, r.dir.path
-	// r.self.Bootstrapped is true only if the replica completed its bootstrap before this process started. If this
-	// process completes the bootstrap, it sets r.bootstrap.participating instead, which allows it to exchange Raft
-	// messages.
-	resp.AwaitsBootstrap = !participating && !r.self.Bootstrapped && len(cfg.Peers) == 0
-	resp.NoKnownPeers = r.dir.identity.Joined && len(cfg.Peers) == 0 && len(r.registry.store.Addresses()) == 0
+	// r.self.Bootstrapped covers only a bootstrap that an earlier boot has completed.
+	resp.AwaitsBootstrap = !participating && !r.self.Bootstrapped && r.deployment != raft.WithPeers
+	resp.NoKnownPeers = r.dir.identity.Joined && r.deployment != raft.WithPeers && len(r.registry.store.Addresses()) == 0
 	if !running || r.transport.raftDisabled.Load() {
 		return resp
 	}
 	leader, _ := r.shards[0].Leader()
 	// InContact means contact with the leader or, on the leader, with a quorum.
-	resp.AcceptsJoins, resp.HasQuorum, resp.IsLeader = len(cfg.Peers) > 0 && admit != nil, r.shards[0].InContact(), leader == r.id
+	resp.AcceptsJoins, resp.HasQuorum, resp.IsLeader = r.deployment == raft.WithPeers && admit != nil, r.shards[0].InContact(), leader == r.id
 	resp.Voters, resp.Ready = sortedIDs(r.shards[0].Members()), resp.AcceptsJoins && ready != nil && ready()
 	if !resp.AcceptsJoins || q.JoinRequest == nil {
 		return resp
@@ -88,24 +86,17 @@ func (r *Replica) searchPeers(cfg *Config) {
 		case <-r.closing:
 			return
 		}
-		if r.shards[0].InContact() || r.transport.raftDisabled.Load() {
-			r.reportLostQuorum(nil)
-			continue
+		var lost *raft.LostQuorum
+		if !r.shards[0].InContact() && !r.transport.raftDisabled.Load() {
+			results := probePeers(context.Background(), r.peers, cfg)
+			if moved := r.registry.setDiscovered(replicaAddresses(results, r.self.BootstrapID)); len(moved) > 0 {
+				r.handshake(context.Background(), moved)
+			}
+			lost = lostQuorum(results, len(cfg.Peers))
 		}
-		results := probePeers(context.Background(), r.peers, cfg)
-		if moved := r.registry.setDiscovered(replicaAddresses(results, r.self.BootstrapID)); len(moved) > 0 {
-			r.handshake(context.Background(), moved)
+		if r.events.OnNoQuorum != nil {
+			r.events.OnNoQuorum(lost)
 		}
-		r.reportLostQuorum(lostQuorum(results, len(cfg.Peers)))
-	}
-}
-
-func (r *Replica) reportLostQuorum(lost *raft.LostQuorum) {
-	r.mu.Lock()
-	report := r.events.OnNoQuorum
-	r.mu.Unlock()
-	if report != nil {
-		report(lost)
 	}
 }
 

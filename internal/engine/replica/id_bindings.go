@@ -11,9 +11,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
-// bindDiskIDs enforces ID bindings from the log. A binding ties a replica ID to a disk ID, the random identifier of one
-// data directory. When bindDiskIDs returns, the bindings are durable, and peers with a different disk ID are
-// disconnected.
+// bindDiskIDs enforces ID bindings from the log. When it returns, they are durable, and peers with a different disk ID
+// are disconnected.
 func (r *Replica) bindDiskIDs(bindings map[uint64][16]byte) error {
 	all := make(map[uint64]peer.DiskID, len(bindings))
 	for id, diskID := range bindings {
@@ -77,15 +76,17 @@ func (r *Replica) failPermanently(err error) {
 	r.transport.raftDisabled.Store(true)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.failedPermanently || r.closed {
+	if r.failure != nil || r.closed {
 		return
 	}
-	r.failedPermanently, r.failure = true, err
-	if notify := r.events.OnFailure; r.running {
-		r.workers.Go(func() { // asynchronous, because the state machine is blocked on failPermanently
-			r.logger.Error("this replica has failed", "err", err)
-			notify(err)
-		})
+	if r.failure = err; r.running {
+		r.workers.Go(func() { r.reportFailure(err) }) // asynchronous, because the state machine is blocked on failPermanently
+	}
+}
+
+func (r *Replica) reportFailure(err error) {
+	if r.events.OnFailure != nil {
+		r.events.OnFailure(err)
 	}
 }
 

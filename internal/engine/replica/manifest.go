@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
 const manifestFormat = 1
@@ -141,7 +142,7 @@ func (d *directory) initIdentity(cfg Config) error {
 	if diskID == (peer.DiskID{}) {
 		_, _ = crand.Read(diskID[:]) // never fails
 	}
-	if d.hasPeersOption { // the replica ID and disk ID were already agreed with the peers, and are in d.discovery
+	if d.deployment == raft.WithPeers { // the replica ID and disk ID were already agreed with the peers, and are in d.discovery
 		if diskID = d.discovery.DiskID; d.discovery.Replica != cfg.ReplicaID {
 			return fmt.Errorf("%w: %s has changed while replica %d was starting in it", ErrDirectory, d.path, cfg.ReplicaID)
 		}
@@ -256,7 +257,7 @@ func (d *directory) checkRestore(cfg Config) error {
 	switch {
 	case cfg.Restore == "" || errors.Is(cfg.RestoreErr, fs.ErrNotExist) && d.identity.Backup != "":
 		return nil
-	case d.hasPeersOption && d.identity.Joined: // it replaced a wiped initial member automatically, and still has that member's options
+	case d.deployment == raft.WithPeers && d.identity.Joined: // it replaced a wiped initial member automatically, and still has that member's options
 		return nil
 	case d.identity.Backup == "":
 		return fmt.Errorf("%w: %s holds a replica already: a backup is restored by initial members with empty directories (Options.Restore)",

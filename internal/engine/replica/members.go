@@ -252,11 +252,8 @@ func (r *Replica) recordRemovals(removed map[uint64]bool) {
 		}
 		r.workers.Go(func() { r.peers.Evict(newlyRemoved) })
 	}
-	r.mu.Lock()
-	notify := r.events.OnMembershipChange
-	r.mu.Unlock()
-	if notify != nil {
-		notify()
+	if r.events.OnMembershipChange != nil {
+		r.events.OnMembershipChange()
 	}
 }
 
@@ -265,21 +262,17 @@ func (r *Replica) recordRemovals(removed map[uint64]bool) {
 func (r *Replica) handleOwnRemoval(rejection *peer.Rejection) {
 	r.transport.raftDisabled.Store(true)
 	r.mu.Lock()
-	notify := r.events.OnFailure
-	if r.removed || r.closed {
-		notify = nil
-	}
+	done := r.removed || r.closed
 	r.removed = true
 	r.mu.Unlock()
-	if notify == nil {
+	if done {
 		return
 	}
 	err := r.dir.removedError()
 	if rejection != nil {
 		err = fmt.Errorf("%w (%w)", err, rejection)
 	}
-	r.logger.Error("this replica has failed", "err", err)
-	notify(err)
+	r.reportFailure(err)
 	if err := r.dir.markRemoved(); err != nil {
 		r.logger.Error("cannot record that this replica was removed", "err", err)
 	}

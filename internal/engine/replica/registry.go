@@ -12,6 +12,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
@@ -19,6 +20,7 @@ import (
 // A registry maps replica IDs to network addresses, and serves as dragonboat's node registry. Dragonboat sees only a
 // replica's ID as its address, so that the replica can move.
 type registry struct {
+	deployment     raft.Deployment
 	membersOption  map[uint64]string // Options.Members: the configured addresses of the initial members
 	contactsOption map[uint64]string // Options.Contacts: current addresses of members, which a joining replica dials first
 	store          *peer.Store       // the peer store, which has the advertised addresses
@@ -177,7 +179,7 @@ func (r *registry) Failed(replica uint64, addr string) {
 
 // candidates returns the addresses at which a replica may be running, in the order in which to try them.
 func (r *registry) candidates(replica uint64) []string {
-	if len(r.peersOption) == 0 {
+	if r.deployment != raft.WithPeers {
 		return distinct(r.contactsOption[replica], r.membersOption[replica], r.store.Address(replica), r.storedMembers[replica])
 	}
 	// Use only the most recent of the recorded addresses. The older ones probably belong to other replicas by now,
@@ -214,7 +216,7 @@ func (r *registry) clearDiscoveredAddress(replica uint64) {
 // certificate is verified. They exclude the address that the replica itself advertised; otherwise any certificate
 // holder could impersonate any replica.
 func (r *registry) trustedAddresses(replica uint64) []string {
-	if len(r.peersOption) > 0 { // any replica may run at any listed address
+	if r.deployment == raft.WithPeers { // any replica may run at any listed address
 		return r.peersOption
 	}
 	return distinct(r.contactsOption[replica], r.membersOption[replica], r.storedMembers[replica])

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
@@ -15,9 +16,8 @@ func probeTimeout(electionTimeout time.Duration) time.Duration {
 	return max(electionTimeout*3/4, minHandshakeTimeout(electionTimeout))
 }
 
-// probeBeforeBootstrap contacts the peers in cfg.Members and cfg.Contacts before this replica first participates
-// (exchanges Raft messages), and returns an error if their rejections show that it must not start. Peers that do not
-// respond within probeTimeout are ignored.
+// probeBeforeBootstrap contacts the peers in cfg.Members and cfg.Contacts before this replica first participates, and
+// returns an error if their rejections show that it must not start. Peers that are silent for probeTimeout are ignored.
 func (r *Replica) probeBeforeBootstrap(cfg Config) error {
 	var (
 		accepted                  []uint64
@@ -40,7 +40,7 @@ func (r *Replica) probeBeforeBootstrap(cfg Config) error {
 			wrongReplicas = append(wrongReplicas, rejection)
 		}
 	}
-	if err := r.checkBootstrapConflicts(); err != nil {
+	if err := r.bootstrap.checkConflicts(); err != nil {
 		return err
 	}
 	for _, rejection := range wrongReplicas {
@@ -74,16 +74,10 @@ func (r *Replica) reprobeInitialMembers() error {
 // is not empty, which proves that the running cluster still expects this replica. Without that proof, this replica
 // might be about to bootstrap a second cluster.
 //
-// isWrongReplica always reports false with Options.Peers, a list of addresses without IDs, where any replica may run at
-// any address.
+// isWrongReplica always reports false with Options.Peers, where any replica may run at any address.
 func (r *Replica) isWrongReplica(rejection *peer.Rejection, accepted []uint64) bool {
-	return !r.dir.hasPeersOption && rejection.Code == peer.CodeWrongReplica && rejection.By != r.id && (len(accepted) == 0 || !r.anyInitialMemberRemoved())
-}
-
-// anyInitialMemberRemoved reports whether this replica has learned that an initial member was removed. If so, another
-// replica may legitimately use the removed member's address.
-func (r *Replica) anyInitialMemberRemoved() bool {
-	return slices.ContainsFunc(sortedIDs(r.dir.identity.InitialMembers), r.registry.store.Removed)
+	return r.deployment != raft.WithPeers && rejection.Code == peer.CodeWrongReplica && rejection.By != r.id &&
+		(len(accepted) == 0 || !slices.ContainsFunc(r.self.Members, r.registry.store.Removed))
 }
 
 // wrongReplicaError returns the error for an initial member that, at its first start, finds a different replica at
@@ -101,7 +95,7 @@ func (r *Replica) wrongReplicaError(rejection *peer.Rejection) error {
 
 // lostStateError returns the error, with repair instructions, for a replica whose directory was wiped or rolled back.
 func (r *Replica) lostStateError(rejection *peer.Rejection) error {
-	if r.dir.hasPeersOption {
+	if r.deployment == raft.WithPeers {
 		return fmt.Errorf("%w: %w. If another process runs as replica %d, stop this one. If none does, empty %s and restart: "+
 			"it then joins under a new id", ErrWiped, rejection, r.id, r.dir.path)
 	}
@@ -113,74 +107,54 @@ func (r *Replica) lostStateError(rejection *peer.Rejection) error {
 		ErrWiped, rejection, r.id, id, errs.ShellQuote(fmt.Sprintf("QUORUMLOCK_JOIN=%d=%s", id, r.self.Address)), errs.ReplaceCommand(r.id, id, r.self.Address), r.dir.path)
 }
 
-// handleRejection is called when a peer rejects this replica. It reports a failure if the rejection means that the
-// replica can no longer participate.
+// handleRejection is called when a peer rejects this replica. It reports each kind of fatal rejection once.
+//
+// It is fatal if even one peer knows this replica under a different disk ID. A conflicting bootstrap configuration is
+// fatal only if more than half of the other initial members report it, so that misconfigured replicas cannot stop the
+// others. Replicas that were added later do not count, since there may be any number of them, and a conflict never stops
+// a replica that joined. The membership in the log is not used, because it is outdated just after a start.
 func (r *Replica) handleRejection(rejection *peer.Rejection) {
-	r.mu.Lock()
-	active := r.running && !r.closed
-	if rejection.Code == peer.CodeBootstrapMismatch || rejection.Code == peer.CodeGroupCountMismatch {
-		r.recordConflictLocked(rejection)
-	}
-	// An unverified rejection may come from another cluster. The transport has already replaced its code with one that
-	// is not fatal, so such a rejection only delays a bootstrap.
-	if rejection.Unverified {
-		r.bootstrap.unverifiedRejectionAt = time.Now()
-	}
-	if active && rejection.Code == peer.CodeRemoved {
-		r.workers.Go(func() { r.handleOwnRemoval(rejection) })
-	}
-	r.mu.Unlock()
-	// With Options.Peers, CodeWrongReplica only means that the dialed peer was replaced.
-	if !active || rejection.Code == peer.CodeRemoved || rejection.Code == peer.CodeWrongReplica && r.dir.hasPeersOption {
-		return
-	}
-	notify, err := r.evaluateRejection(rejection)
-	if err == nil {
-		return
-	}
-	r.logger.Error("this replica has failed", "err", err)
-	if notify != nil {
-		notify(err)
+	r.bootstrap.recordRejection(rejection)
+	if err := r.evaluateRejection(rejection); err != nil {
+		r.reportFailure(err)
 	}
 }
 
-// evaluateRejection returns an error if a rejection is fatal, along with the callback to report it to. It returns each
-// kind of failure only once.
-//
-// It is fatal if even one peer knows this replica under a different disk ID (the identifier of its data directory). A
-// conflicting bootstrap configuration is fatal only if more than half of the other initial members report it, so that
-// misconfigured replicas cannot stop the others. Replicas that were added later do not count, since there may be any
-// number of them, and a conflict never stops a replica that joined. The membership in the log is not used, because it
-// is outdated just after a start.
-func (r *Replica) evaluateRejection(rejection *peer.Rejection) (notify func(error), err error) {
-	conflict := r.checkBootstrapConflicts()
+func (r *Replica) evaluateRejection(rejection *peer.Rejection) error {
+	conflict := r.bootstrap.checkConflicts()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.running || r.closed {
-		return nil, nil
+	switch {
+	case !r.running || r.closed:
+		return nil
+	case rejection.Code == peer.CodeRemoved:
+		r.workers.Go(func() { r.handleOwnRemoval(rejection) })
+		return nil
+	case rejection.Code == peer.CodeWrongReplica && r.deployment == raft.WithPeers: // the dialed peer was replaced
+		return nil
 	}
-	if text := rejection.Error(); !r.loggedRejections[text] && len(r.loggedRejections) < maxLoggedRejections {
+	// Instances replace their replicas routinely, so an operator has nothing to do.
+	if text := rejection.Error(); r.deployment != raft.WithDiscover && !r.loggedRejections[text] && len(r.loggedRejections) < maxLoggedRejections {
 		r.loggedRejections[text] = true
 		r.logger.Warn("a peer refuses this replica", "peer", rejection.By, "why", rejection.Text)
 	}
 	switch {
 	case rejection.Code == peer.CodeWrongOrStaleDisk:
 		r.transport.raftDisabled.Store(true)
-		if !r.failedPermanently {
-			r.failedPermanently = true
-			err := r.lostStateError(rejection)
+		if r.failure == nil {
+			r.failure = r.lostStateError(rejection)
 			r.workers.Go(func() {
-				if err := r.dir.recordRejection(err); err != nil {
+				if err := r.dir.recordRejection(r.failure); err != nil {
 					r.logger.Error("cannot record that this replica was refused", "err", err)
 				}
 			})
-			return r.events.OnFailure, err
+			return r.failure
 		}
 	case conflict != nil && !r.bootstrap.conflictReported:
 		r.bootstrap.conflictReported = true
-		return r.events.OnFailure, conflict
+		return conflict
 	}
-	return nil, nil
+	return nil
 }
 
 // maxLoggedRejections bounds the number of distinct rejections that are logged.

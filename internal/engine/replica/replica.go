@@ -28,12 +28,13 @@ import (
 // of a disposable replica: see diskGuard.
 type Replica struct {
 	id              uint64
+	deployment      raft.Deployment
+	events          raft.Events // cleared by Close, once the transport, dragonboat and the workers have stopped
 	logger          *slog.Logger
 	reporter        *reporter
 	electionTimeout time.Duration // also the base of the timeouts for calls without a deadline
 	tick            time.Duration
 	schedule        *raft.Schedule
-	bootstrapWait   time.Duration // how long a bootstrap waits for missing initial members
 
 	// timeouts holds the adaptive timeouts for a round of handshakes and for reading which replicas were removed.
 	timeouts struct{ handshake, readRemovals raft.Timeout }
@@ -50,6 +51,7 @@ type Replica struct {
 	peers     *peer.Transport
 	transport *raftTransport
 	registry  *registry
+	bootstrap bootstrap
 
 	voterCache       voterCache
 	receivedLiveness atomic.Pointer[livenessReport] // the leader's latest report of which voters it hears from; nil before the first
@@ -64,18 +66,14 @@ type Replica struct {
 	workers sync.WaitGroup // background goroutines
 
 	mu                sync.Mutex
-	events            raft.Events
 	closed            bool          // Close was called, so beginCall reports false
 	running           bool          // startup is complete, so a peer's fatal rejection goes to events.OnFailure
 	closeDone         chan struct{} // closed when Close has finished
 	closeErr          error
 	leaveNoticeEpochs map[uint64]uint64 // by peer, the epoch (count of its boots) at which it last announced a shutdown
-	bootstrap         bootstrapState
-	startRejected     bool            // a peer rejected the first start
-	failedPermanently bool            // barred from Raft traffic: a wiped, rolled-back or failed directory, or a split cluster
-	failure           error           // the error passed to failPermanently
-	removed           bool            // removed from the cluster
-	loggedRejections  map[string]bool // texts of the rejections already logged
+	failure           error             // why it is barred from Raft traffic, other than by removal; set once
+	removed           bool              // removed from the cluster
+	loggedRejections  map[string]bool   // texts of the rejections already logged
 }
 
 var _ raft.Host = (*Replica)(nil)
@@ -113,27 +111,29 @@ const levelForDiscovery = 10
 func newReplica(cfg Config, dir *directory, machines []raft.StateMachine, ev raft.Events) *Replica {
 	r := &Replica{
 		id:                cfg.ReplicaID,
+		deployment:        cfg.Deployment,
 		logger:            cfg.Logger,
 		reporter:          &reporter{logger: cfg.Logger, onFatal: cfg.OnFatal},
 		events:            ev,
 		electionTimeout:   cfg.ElectionTimeout,
 		tick:              tickInterval(cfg.ElectionTimeout),
 		schedule:          cmp.Or(cfg.Schedule, new(raft.Schedule)),
-		bootstrapWait:     peer.AnnounceTime(cfg.ElectionTimeout), // every running peer dials this replica within that time
 		dir:               dir,
 		closing:           make(chan struct{}),
 		logGrew:           make(chan struct{}, 1),
 		closeDone:         make(chan struct{}),
 		leaveNoticeEpochs: make(map[uint64]uint64),
-		bootstrap:         newBootstrapState(),
 		loggedRejections:  make(map[string]bool),
 	}
+	r.bootstrap = bootstrap{mu: &r.mu, self: &r.self, others: r.otherInitialMembers,
+		wait:       peer.AnnounceTime(cfg.ElectionTimeout), // every running peer dials this replica within that time
+		sameConfig: make(map[uint64]bool), conflicts: make(map[uint64]bootstrapConflict), changed: make(chan struct{}, 1)}
 	r.onClose = cfg.OnClose
 	if cfg.Deployment == raft.WithDiscover {
 		r.guard = &diskGuard{r: r, stopped: make(chan struct{})}
 	}
 	if cfg.Faults != nil {
-		r.bootstrapWait = cfg.Faults.Shorten(r.bootstrapWait)
+		r.bootstrap.wait = cfg.Faults.Shorten(r.bootstrap.wait)
 	}
 	r.forwarder, r.slackFunc = newForwarder(), cfg.SchedulingSlack
 	r.delays.reports, r.delays.changed = make(map[uint64]timedDelays), make(chan struct{}, 1)
@@ -183,7 +183,7 @@ func (r *Replica) Connect(ctx context.Context, replica uint64) (raft.Stream, err
 		return nil, raft.ErrClosed
 	}
 	defer r.endCall()
-	if r.transport.raftDisabled.Load() { // set along with r.removed or r.failedPermanently
+	if r.transport.raftDisabled.Load() { // set along with r.removed or r.failure
 		return nil, errRaftDisabled
 	}
 	addr := r.registry.Address(replica)
@@ -197,21 +197,15 @@ func (r *Replica) Connect(ctx context.Context, replica uint64) (raft.Stream, err
 
 // handleStream passes a stream that a peer opened to the event handler.
 func (r *Replica) handleStream(from uint64, s *peer.Stream) {
-	r.mu.Lock()
-	f := r.events.OnStream
-	r.mu.Unlock()
-	if f != nil && !r.transport.raftDisabled.Load() {
-		f(from, s)
+	if r.events.OnStream != nil && !r.transport.raftDisabled.Load() {
+		r.events.OnStream(from, s)
 	}
 }
 
 // onLogSync passes the duration of a log write to the event handler.
 func (r *Replica) onLogSync(took time.Duration) {
-	r.mu.Lock()
-	notify := r.events.OnLogSync
-	r.mu.Unlock()
-	if notify != nil {
-		notify(took)
+	if r.events.OnLogSync != nil {
+		r.events.OnLogSync(took)
 	}
 }
 

@@ -59,9 +59,7 @@ func (r *Replica) start(cfg Config) error {
 	bootstrapping := r.dir.identity.State == stateBootstrapping
 	if bootstrapping {
 		if err := r.probeBeforeBootstrap(cfg); err != nil {
-			r.mu.Lock()
-			r.startRejected = true
-			r.mu.Unlock()
+			r.failPermanently(err)
 			return err
 		}
 	}
@@ -83,50 +81,46 @@ func (r *Replica) start(cfg Config) error {
 	if !r.running {
 		return r.failure
 	}
+	return r.run(cfg, bootstrapping)
+}
+
+// run lets the replica participate if it may, and starts its background goroutines.
+func (r *Replica) run(cfg Config, bootstrapping bool) error {
 	// An initial member must wait until the other replicas agree on the initial members. It also waits after a recent
-	// rejection by a replica that may belong to another cluster. Neither applies with Options.Peers (a list of
-	// addresses without IDs), because the replicas already agreed when this one obtained its ID.
-	awaitsInitialMembers := bootstrapping && !r.dir.identity.Joined && !r.dir.hasPeersOption && (r.recentlyRejectedByUnverifiedPeer() || !r.mayParticipate())
+	// rejection by a replica that may belong to another cluster. Neither applies with Options.Peers,
+	// because the replicas already agreed when this one obtained its ID.
+	awaitsInitialMembers := bootstrapping && !r.dir.identity.Joined && r.deployment != raft.WithPeers &&
+		(r.bootstrap.recentlyRejectedByUnverifiedPeer() || !r.bootstrap.mayParticipate(0 /* waited */))
 	if !awaitsInitialMembers {
 		if err := r.startParticipating(); err != nil {
 			return err
 		}
 	}
 	r.peers.Announce(slices.Concat(sortedIDs(r.dir.identity.InitialMembers), sortedIDs(cfg.Contacts)), r.registry)
-	r.startLoops(&cfg, awaitsInitialMembers)
+	r.workers.Go(r.watchMembership)
+	r.workers.Go(r.locateMembers)
+	r.workers.Go(r.livenessReportLoop)
+	r.workers.Go(r.probeNonVoters)
+	r.workers.Go(r.compactLoop)
+	if awaitsInitialMembers {
+		r.workers.Go(r.awaitParticipation)
+	}
+	if r.deployment == raft.WithPeers {
+		r.workers.Go(func() { r.searchPeers(&cfg) })
+	}
 	if !bootstrapping {
-		r.goUnlessClosed(r.campaignIfSoleVoter)
+		r.workers.Go(r.campaignIfSoleVoter)
 	}
 	return nil
-}
-
-// startLoops starts the goroutines that run until the replica is closed. awaitsInitialMembers is true if the replica
-// must still wait for its peers to agree on the initial members.
-func (r *Replica) startLoops(cfg *Config, awaitsInitialMembers bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.closed {
-		r.workers.Go(r.watchMembership)
-		r.workers.Go(r.locateMembers)
-		r.workers.Go(r.livenessReportLoop)
-		r.workers.Go(r.probeNonVoters)
-		r.workers.Go(r.compactLoop)
-		if awaitsInitialMembers {
-			r.workers.Go(r.awaitParticipation)
-		}
-		if r.dir.hasPeersOption {
-			r.workers.Go(func() { r.searchPeers(cfg) })
-		}
-	}
 }
 
 func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.Store) {
 	identity := r.dir.identity
 	configured := map[uint64]string{r.id: cfg.Address}
 	maps.Copy(configured, cfg.Members)
-	r.registry = &registry{membersOption: configured, contactsOption: cfg.Contacts, store: store, storedMembers: identity.InitialMembers, known: make(map[raftio.NodeInfo]string), addressIndex: make(map[uint64]int),
+	r.registry = &registry{deployment: cfg.Deployment, membersOption: configured, contactsOption: cfg.Contacts, store: store, storedMembers: identity.InitialMembers, known: make(map[raftio.NodeInfo]string), addressIndex: make(map[uint64]int),
 		removedFrom: make(map[uint64]bool), membershipChanged: make(chan struct{}, 1), memberAdded: make(chan struct{}, 1)}
-	if r.dir.hasPeersOption {
+	if r.deployment == raft.WithPeers {
 		// cfg.Contacts normally holds the operator's addresses for a joining replica to dial. With Options.Peers
 		// (addresses without IDs), it holds the addresses at which replicas were just discovered instead.
 		r.registry.peersOption, r.registry.contactsOption, r.registry.discovered = cfg.Peers, nil, maps.Clone(cfg.Contacts)
@@ -165,7 +159,6 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 		Stream:              r.handleStream,
 		Authorized:          r.mayExchangeMessages,
 		OnRejected:          r.handleRejection,
-		OnHandshake:         r.onHandshake,
 		OnDisconnect:        r.transport.onDisconnect,
 		BeforeHello:         func() error { return r.guard.observe(r.dir.markBootPublished()) }, // records on disk that a peer may learn of this boot
 		Logger:              r.logger,
@@ -174,6 +167,10 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 		Schedule:           r.schedule,
 		CPUStarvationSlack: cfg.SchedulingSlack,
 		HandleQuery:        func(q peer.Query) peer.QueryResponse { return r.handleDiscovery(&cfg, q) },
+		OnHandshake: func(other peer.Identity) {
+			r.registry.clearDiscoveredAddress(other.Replica)
+			r.bootstrap.recordHandshake(other)
+		},
 	})
 	r.transport.peers, r.transport.shouldLog = r.peers, r.peers.ShouldLog
 }
