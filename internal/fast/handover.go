@@ -84,7 +84,7 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 	// A short timeout leaves time to try another target. Slack(n) is 0 unless the process is starved of CPU. It is then
 	// the time that n goroutine wakeups take.
 	connectCtx, cancelConnect := replica.Clock.WithTimeout(ctx, replica.ElectionTimeout/2+replica.Scheduling.Slack(connectWakeups))
-	s, err := replica.Host().Connect(connectCtx, to)
+	s, err := replica.Connect(connectCtx, to)
 	cancelConnect()
 	if err != nil {
 		return fmt.Errorf("%w: %w", errUnreachable, err)

@@ -77,7 +77,7 @@ func (p *muxPool) openStream(ctx context.Context, c *muxConn, to uint64, backpre
 	}
 	switch {
 	case c.err == errMuxUnsupported:
-		return p.replica.Host().Connect(ctx, to)
+		return p.replica.Connect(ctx, to)
 	case c.err != nil:
 		return nil, c.err
 	}
@@ -116,7 +116,7 @@ func (p *muxPool) run(c *muxConn, to uint64, previous *mux.Conn) {
 func (p *muxPool) dial(to uint64) (raft.Stream, error) {
 	ctx, cancel := p.replica.Clock.WithTimeout(p.replica.Ctx, protocol.HandshakeTimeout(p.replica.ElectionTimeout))
 	defer cancel()
-	s, err := p.replica.Host().Connect(ctx, to)
+	s, err := p.replica.Connect(ctx, to)
 	if err != nil {
 		return nil, err
 	}

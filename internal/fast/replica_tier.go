@@ -222,6 +222,9 @@ func (rt *ReplicaTier) OwnersChanged(owners []uint64) {
 
 // candidates returns the replicas that could own a slot, most preferred first.
 func (rt *ReplicaTier) candidates(slot int) []uint64 {
+	if rt.replica.Host() == nil {
+		return nil
+	}
 	left := rt.replica.Host().LeftGracefully()
 	var ids []uint64
 	for id := range rt.replica.Engine(shard.FirstGroup).Members() {

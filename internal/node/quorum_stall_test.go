@@ -17,22 +17,16 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
-// The real LastContacts reads the disputes in the record of the peers, as Unreachable does.
 type stalledContacts struct {
 	*stalledHost
-	checks *atomic.Int32 // of the quorum, during the stall
+	checks *atomic.Int32 // during the stall; all but one in 500 ms are checks of the quorum
 }
 
-func (h stalledContacts) AwaitsSnapshot() bool {
+func (h stalledContacts) Lag() raft.Lag {
 	if h.since.Load() != nil {
 		h.checks.Add(1)
 	}
-	return h.Host.AwaitsSnapshot()
-}
-
-func (h stalledContacts) LastContacts(ids []uint64) map[uint64]raft.Contact {
-	h.wait()
-	return h.Host.LastContacts(ids)
+	return h.stalledHost.Lag()
 }
 
 // It runs in real time, since a wait for a mutex stops the clock of a bubble.
@@ -54,7 +48,7 @@ func TestWithQuorumWhileTheRecordOfPeersHangs(t *testing.T) {
 	begun := time.Now()
 	host.since.Store(&begun)
 	defer close(host.resumed)
-	testenv.Eventually(t, "three quorum checks", func() bool { return checks.Load() >= 3 })
+	testenv.Eventually(t, "three quorum checks", func() bool { return checks.Load() >= 4 })
 
 	done := make(chan struct{})
 	go func() {

@@ -249,7 +249,7 @@ func (r *Replica) Members(ctx context.Context) ([]locktype.Member, error) { retu
 
 // Leader returns the leader of the first Raft group, as far as this replica knows.
 func (r *Replica) Leader() uint64 {
-	leader, _ := r.local.Engine(shard.FirstGroup).Leader()
+	leader, _ := r.local.Leader(shard.FirstGroup)
 	return leader
 }
 

@@ -43,8 +43,7 @@ func (r *Replica) Shutdown(ctx context.Context) error {
 	}
 	poll := localReplica.Clock.Ticker(stopPollInterval)
 	defer poll.Stop()
-	// PendingWrite is how long the current disk write has been pending.
-	for localReplica.Host().PendingWrite() < stalledWriteThreshold && localReplica.Uptime()-start < stopGrace {
+	for localReplica.Lag().PendingWrite < stalledWriteThreshold && localReplica.Uptime()-start < stopGrace {
 		select {
 		case closeErr := <-closeResult:
 			return errors.Join(err, tryReceive(leaveResult), closeErr)
@@ -74,6 +73,9 @@ func (r *Replica) leave(ctx context.Context, leaveFastTier func(context.Context)
 	if quorumLost {
 		localReplica.Manager.WarnQuorumLost()
 	}
+	if localReplica.Host() == nil {
+		return err
+	}
 	r.Roster.DeclineLeadership(ctx)
 	announced := make(chan struct{})
 	go func() { // announce the shutdown now, so that a leader that is transferring to this replica picks another
@@ -100,12 +102,12 @@ func (r *Replica) leave(ctx context.Context, leaveFastTier func(context.Context)
 // data directory locked until it has stopped, and the node's Close waits for that.
 func (r *Replica) abandon(ctx context.Context) error {
 	localReplica := r.local
-	pending := localReplica.Host().PendingWrite()
+	pending := localReplica.Lag().PendingWrite
 	localReplica.Manager.Fail(errs.ErrClosed)
 	r.listener.close()
 	// Close the Raft host separately. Manager.Close closes it only after the other components have stopped, and one of
 	// them may be blocked on the disk. The replica might then remain the leader while it no longer expires sessions.
-	localReplica.Clock.AfterFunc(leaveNoticeGrace, func() { _ = localReplica.Host().Close() })
+	localReplica.Clock.AfterFunc(leaveNoticeGrace, func() { _ = localReplica.FreeResources() })
 	cause := "its disk may be stalled"
 	if pending > 0 {
 		cause = fmt.Sprintf("a write to its disk has not completed for %v", pending.Round(time.Millisecond))

@@ -70,16 +70,16 @@ func (h *stalledHost) wait() {
 	}
 }
 
-func (h *stalledHost) PendingWrite() time.Duration {
+func (h *stalledHost) Lag() (lag raft.Lag) {
 	if since := h.since.Load(); since != nil {
-		return time.Since(*since)
+		lag.PendingWrite = time.Since(*since)
 	}
-	return 0
+	return lag
 }
 
-func (h *stalledHost) Unreachable() map[uint64]error { h.wait(); return h.Host.Unreachable() }
-func (h *stalledHost) AnnounceLeave()                { h.wait(); h.Host.AnnounceLeave() }
-func (h *stalledHost) Close() error                  { h.wait(); return h.Host.Close() }
+func (h *stalledHost) Observe() raft.Observation { h.wait(); return h.Host.Observe() }
+func (h *stalledHost) AnnounceLeave()            { h.wait(); h.Host.AnnounceLeave() }
+func (h *stalledHost) Close() error              { h.wait(); return h.Host.Close() }
 
 func (h *stalledHost) Alive(ctx context.Context, ids []uint64) map[uint64]bool {
 	h.wait()

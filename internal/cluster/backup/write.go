@@ -47,7 +47,7 @@ func Write(ctx context.Context, lr *local.Replica, dir string, w io.Writer) erro
 func Capture(ctx context.Context, lr *local.Replica, w io.Writer) error {
 	out := wire.NewBackupWriter(w, wire.BackupHead{Cluster: lr.Cluster, At: lr.Clock.Now().UnixMilli(), Groups: len(lr.Groups)})
 	for _, g := range lr.Groups {
-		_, term := g.RaftLog().Leader()
+		_, term := lr.Leader(g.Index)
 		index, save := g.Machine.BeginBackup()
 		out.Group(wire.BackupGroup{Index: index, Term: term})
 		switch err := save(out, ctx.Done()); {

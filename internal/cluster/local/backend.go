@@ -18,9 +18,13 @@ import (
 // Propose makes one attempt to append an entry to a group's log; the session manager retries. The timeout is short,
 // because a leader may drop a forwarded proposal without any response.
 func (ls *State) Propose(ctx context.Context, group int, entry []byte) {
+	log := ls.logs.Log(group)
+	if log == nil {
+		return
+	}
 	ctx, cancel := ls.Clock.WithTimeout(ctx, ls.ElectionTimeout/2)
 	defer cancel()
-	if err := ls.Groups[group].RaftLog().Propose(ctx, entry); err != nil {
+	if err := log.Propose(ctx, entry); err != nil {
 		ls.Log.Debug("proposal failed, will retry", "err", err)
 	}
 }
@@ -35,7 +39,10 @@ func (ls *State) Barrier(ctx context.Context, group int) error {
 func (ls *State) MayPropose(sessions.ID, wire.Command) bool { return true }
 
 // InContact reports whether a group has a leader that is in contact with a quorum, as far as this replica knows.
-func (ls *State) InContact(group int) bool { return ls.Groups[group].RaftLog().InContact() }
+func (ls *State) InContact(group int) bool {
+	log := ls.logs.Log(group)
+	return log != nil && log.InContact()
+}
 
 // RoundTrip returns the estimated round-trip time of a group's log.
 func (ls *State) RoundTrip(group int) time.Duration { return ls.logs.RoundTrip(group) }

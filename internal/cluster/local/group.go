@@ -64,7 +64,10 @@ func (g *Group) RetryRead(ctx context.Context, read func(context.Context) error)
 		}
 		attempt := timeout.Begin(localState.ElectionTimeout/4 + readRoundTrips*localState.RoundTrip(g.Index))
 		attemptCtx, cancel := localState.Clock.WithTimeout(ctx, attempt.TimeLimit+localState.Scheduling.Slack(raft.GoroutineWakeupsPerRead))
-		err := read(attemptCtx)
+		err := raft.ErrDropped
+		if g.RaftLog() != nil {
+			err = read(attemptCtx)
+		}
 		if attemptCtx.Err() != nil {
 			attempt.RecordTimeout()
 		}

@@ -1,6 +1,7 @@
 package local
 
 import (
+	"context"
 	"sync/atomic"
 	"time"
 
@@ -15,7 +16,7 @@ import (
 // group. It also initializes a new cluster.
 type Replica struct {
 	*State
-	engines engines
+	host attachedHost
 
 	// graceEnd is the process uptime, in nanoseconds, at which the grace period ends, or 0 if there is none. During
 	// that period no lock is granted, since a cluster that this one replaces may still have valid leases.
@@ -26,15 +27,14 @@ type Replica struct {
 // Raft host on the state machines that State.Machines returns, and calls Attach and Start.
 func NewReplica(e *proc.Env, cfg session.Config, hooks Hooks) *Replica {
 	r := new(Replica)
-	r.engines.set(nopHost{}, cfg.Groups)
 	cfg.Replicated = true
-	r.State = New(e, cfg, &r.engines, hooks)
+	r.State = New(e, cfg, &r.host, hooks)
 	return r
 }
 
 // Attach connects the Raft host that drives the state machines. The host may have applied entries already.
 func (r *Replica) Attach(host raft.Host, id raft.Identity) {
-	r.engines.set(host, len(r.Groups))
+	r.host.Store(&host)
 	r.SetIncarnation(id)
 }
 
@@ -45,8 +45,41 @@ func (r *Replica) Start(s Startup) {
 	r.startWith(func(g *Group) { groupBooter{g, r}.recordIncarnation(s) })
 }
 
-// Host returns the host of the Raft engines. The result changes at Attach, so callers must not keep it.
-func (r *Replica) Host() raft.Host { return r.engines.current.Load().host }
+// Host returns the Raft host, or nil before Attach. Calls may arrive long before that, since a replica with
+// Options.Peers and an empty directory gets its ID after Open has returned. A successful read proves that there is a host.
+func (r *Replica) Host() raft.Host { return r.host.get() }
+
+// Observation is like raft.Host.Observe. Before Attach, it is empty.
+func (r *Replica) Observation() (o raft.Observation) {
+	if host := r.Host(); host != nil {
+		o = host.Observe()
+	}
+	return o
+}
+
+// Lag is like raft.Host.Lag. Before Attach, there is none.
+func (r *Replica) Lag() (lag raft.Lag) {
+	if host := r.Host(); host != nil {
+		lag = host.Lag()
+	}
+	return lag
+}
+
+// Connect is like raft.Host.Connect. Before Attach, it fails.
+func (r *Replica) Connect(ctx context.Context, to uint64) (raft.Stream, error) {
+	if host := r.Host(); host != nil {
+		return host.Connect(ctx, to)
+	}
+	return nil, raft.ErrDropped
+}
+
+// Leader is like raft.Log.Leader. Before Attach, there is none.
+func (r *Replica) Leader(group int) (replica, term uint64) {
+	if r.Host() == nil {
+		return 0, 0
+	}
+	return r.Engine(group).Leader()
+}
 
 // Schedule returns the schedule of the host's timers, or nil if it has none.
 func (r *Replica) Schedule() *raft.Schedule {
@@ -56,16 +89,17 @@ func (r *Replica) Schedule() *raft.Schedule {
 	return nil
 }
 
-// Engine returns the engine of a group. As with Host, callers must not keep it.
-func (r *Replica) Engine(group int) raft.Engine { return r.engines.current.Load().groups[group] }
+// Engine returns the engine of a group. There must be a host.
+func (r *Replica) Engine(group int) raft.Engine { return r.Host().Group(group) }
 
 // GroupStatus returns this replica's view of each group.
 func (r *Replica) GroupStatus() []locktype.GroupStatus {
 	all := make([]locktype.GroupStatus, len(r.Groups))
 	for i, g := range r.Groups {
 		s := &all[i]
-		s.Leader, s.Term = r.Engine(i).Leader()
-		s.Snapshot = r.Engine(i).SnapshotIndex()
+		if s.Leader, s.Term = r.Leader(i); r.Host() != nil {
+			s.Snapshot = r.Engine(i).SnapshotIndex()
+		}
 		g.Machine.View(func(state lockfsm.View) {
 			s.Applied, s.SnapshotAt = g.Machine.ProgressLocked() // the applied index, and the time of the last snapshot
 			// Waiting is the current number of waiters. Grants and Queued are totals since startup.
@@ -75,24 +109,33 @@ func (r *Replica) GroupStatus() []locktype.GroupStatus {
 	return all
 }
 
-// engines implements Logs on top of the currently attached host.
-type engines struct{ current atomic.Pointer[attachedHost] }
+// attachedHost implements Logs on top of the host.
+type attachedHost struct{ atomic.Pointer[raft.Host] }
 
-type attachedHost struct {
-	host   raft.Host
-	groups []raft.Engine
-}
-
-func (e *engines) set(host raft.Host, groups int) {
-	a := &attachedHost{host: host}
-	for i := range groups {
-		a.groups = append(a.groups, host.Group(i))
+func (a *attachedHost) get() raft.Host {
+	if host := a.Load(); host != nil {
+		return *host
 	}
-	e.current.Store(a)
+	return nil
 }
 
-func (e *engines) Log(group int) raft.Log { return e.current.Load().groups[group] }
+func (a *attachedHost) Log(group int) raft.Log {
+	if host := a.get(); host != nil {
+		return host.Group(group)
+	}
+	return nil
+}
 
-func (e *engines) RoundTrip(group int) time.Duration { return e.current.Load().host.RoundTrip(group) }
+func (a *attachedHost) RoundTrip(group int) time.Duration {
+	if host := a.get(); host != nil {
+		return host.RoundTrip(group)
+	}
+	return 0
+}
 
-func (e *engines) Close() error { return e.current.Load().host.Close() }
+func (a *attachedHost) Close() error {
+	if host := a.get(); host != nil {
+		return host.Close()
+	}
+	return nil
+}

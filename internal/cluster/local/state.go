@@ -34,7 +34,7 @@ type State struct {
 
 // Logs are the logs that drive the state machines of a State.
 type Logs interface {
-	// Log returns the log of a group.
+	// Log returns the log of a group, or nil if it has not started.
 	Log(group int) raft.Log
 	// RoundTrip returns the estimated round-trip time of a group, as raft.Host does.
 	RoundTrip(group int) time.Duration

@@ -46,7 +46,7 @@ func TestIntroduceReachesNonVoters(t *testing.T) {
 		address := c.Schedule().Address
 		testenv.Eventually(t, "replica 4 is told", func() bool { // a greeting can time out
 			require.NoError(t, probe.Host(c.Replica(1).Node).AnnounceAddress(ctx, 5, address))
-			return probe.Host(c.Replica(4).Node).Addresses()[5] == address
+			return probe.Host(c.Replica(4).Node).Observe().Addresses[5] == address
 		})
 	})
 }

@@ -345,7 +345,7 @@ func (op *memberOperation) add(ctx context.Context, id uint64, address string) e
 // example, its address does not respond, or two processes run under its ID.
 func (op *memberOperation) setWaitingFor(id uint64, what string) {
 	op.waitingFor = fmt.Sprintf("replica %d %s", id, what)
-	if err := op.roster.local.Host().Unreachable()[id]; err != nil {
+	if err := op.roster.local.Observation().Unreachable[id]; err != nil {
 		op.waitingFor += fmt.Sprintf(" (%v)", err)
 	}
 }

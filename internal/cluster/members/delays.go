@@ -71,7 +71,7 @@ func (d *DelayMonitor) run(onChange func(slow bool)) {
 		before := diskStall
 		diskStall = d.diskStall()
 		d.logStall(before, diskStall)
-		peers := d.local.Host().Delays() // the peers' latest reports, as the Raft host received them
+		peers := d.local.Lag().Delays // the peers' latest reports, as the Raft host received them
 		maps.DeleteFunc(peers, func(id uint64, r raft.DelayReport) bool {
 			return id == d.ReplicaID() || r.Age > 2*d.UnreachableTimeout()+d.Scheduling.Slack(reportWakeups)
 		})

@@ -15,7 +15,7 @@ import (
 // pendingWrite returns how long the Raft engine's write in progress has waited for the disk. It subtracts the longest
 // recent wait for a CPU, so that a starved process does not blame its disk.
 func (d *DelayMonitor) pendingWrite() time.Duration {
-	return max(d.local.Host().PendingWrite()-d.Scheduling.MaxDelay(), 0)
+	return max(d.local.Lag().PendingWrite-d.Scheduling.MaxDelay(), 0)
 }
 
 // diskStall returns pendingWrite if that is long enough to warrant a warning, and 0 otherwise.

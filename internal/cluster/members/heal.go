@@ -207,14 +207,14 @@ func (sp *selfPromoter) planRemoval(m raft.Membership, id uint64, alive map[uint
 // replica's zone (failure domain). Taking the lost voter's place moves one vote into this zone. Any other voter of this
 // zone that is unreachable counts as being outside the zone, because its replacement may start in any zone.
 func (sp *selfPromoter) checkZoneBalance(m raft.Membership, lost uint64) error {
-	host, self := sp.local.Host(), sp.ReplicaID()
-	zone, voters := host.Zone(self), m.Voters()
-	if zone == "" || zone == host.Zone(lost) || m.IsVoter(self) || !m.IsVoter(lost) {
+	zones, self := sp.local.Observation().Zones, sp.ReplicaID()
+	zone, voters := zones[self], m.Voters()
+	if zone == "" || zone == zones[lost] || m.IsVoter(self) || !m.IsVoter(lost) {
 		return nil
 	}
 	total := max(len(voters), len(sp.list.peers))
-	sameZone := slices.DeleteFunc(voters, func(id uint64) bool { return host.Zone(id) != zone })
-	alive := host.Alive(sp.Ctx, sameZone)
+	sameZone := slices.DeleteFunc(voters, func(id uint64) bool { return zones[id] != zone })
+	alive := sp.local.Host().Alive(sp.Ctx, sameZone)
 	outsideBefore := total - len(slices.DeleteFunc(sameZone, func(id uint64) bool { return !alive[id] }))
 	outsideAfter := outsideBefore - 1
 	if isQuorum(outsideBefore, total) && !isQuorum(outsideAfter, total) {
@@ -233,7 +233,7 @@ func (sp *selfPromoter) removeReplaced() error {
 	}
 	for _, id := range sp.replaces {
 		err := sp.newOperation().runAll(sp.Ctx, func(_ *memberGroup, m raft.Membership) (_ *raft.Change, done bool, _ error) {
-			at := sp.local.Host().Addresses()[id]
+			at := sp.local.Observation().Addresses[id]
 			if moved := at != "" && !hostport.Same(at, sp.monitor.address); m.Removed[id] || moved && !sp.removedFromAnyGroup[id] {
 				return nil, true, nil
 			}

@@ -1,7 +1,6 @@
 package members
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/state/wire"
@@ -48,7 +47,7 @@ func (g *memberGroup) nextLevel() (next byte, lagging []uint64, err error) {
 		return 0, nil, err
 	}
 	current := g.FeatureLevel()
-	supported := maps.Clone(g.roster.local.Host().PeerFeatureLevels()) // the highest level of each connected peer
+	supported := g.roster.local.Observation().FeatureLevels
 	next, supported[g.roster.ReplicaID()] = g.roster.MaxLevel, g.roster.MaxLevel
 	for _, member := range m.Members {
 		if _, connected := supported[member.ID]; !connected {

@@ -115,7 +115,7 @@ func (ro *Roster) memberLoop(wantsPromotion bool) {
 	logged := ""                                                               // the promotion error that was logged last
 	for interval := time.Duration(0); ro.Sleep(interval, ro.membersChanged); { // wakes early on a change; false at shutdown
 		interval = MemberPollInterval
-		risks := ro.monitor.risks(ro.groups[shard.FirstGroup].engine().Members())
+		risks := ro.monitor.risks(ro.local.Observation())
 		for _, risk := range risks {
 			if !slices.Contains(warned, risk) {
 				ro.Log.Warn(risk.topic, "risk", risk.message)
@@ -148,9 +148,9 @@ func (ro *Roster) List(ctx context.Context) ([]locktype.Member, error) {
 	}
 	var m raft.Membership
 	if g := ro.groups[shard.FirstGroup]; protocol.StaleAllowed(ctx) {
-		knownVoters := g.engine().Members() // the addresses of the voters only, from the locally applied configuration
-		for id, address := range knownVoters {
-			m.Members = append(m.Members, raft.Member{ID: id, Address: address, Zone: ro.local.Host().Zone(id), Voting: true})
+		known := ro.local.Observation()
+		for id, address := range known.Voters {
+			m.Members = append(m.Members, raft.Member{ID: id, Address: address, Zone: known.Zones[id], Voting: true})
 		}
 	} else if known, err := g.membership(ctx); err != nil {
 		return nil, err

@@ -113,9 +113,10 @@ func (m *Monitor) Voters() []locktype.ReplicaHealth {
 // voterHealth is like Voters, but also returns the round-trip time between this replica and the leader if that is
 // excessive, and 0 otherwise.
 func (m *Monitor) voterHealth() (all []locktype.ReplicaHealth, roundTrip time.Duration) {
-	voters, now := m.local.Engine(shard.FirstGroup).Members(), m.Clock.Now().Round(0)
+	o := m.local.Observation()
+	voters, now := o.Voters, m.Clock.Now().Round(0)
 	ids := slices.Sorted(maps.Keys(voters))
-	contacts := m.local.Host().LastContacts(ids)
+	contacts := o.Contacts
 	for _, id := range ids {
 		c := contacts[id]
 		r := locktype.ReplicaHealth{ID: id, Address: voters[id], Err: c.Err}
@@ -191,7 +192,7 @@ func (m *Monitor) health() locktype.Health {
 	silence, now := max(m.local.Manager.PollSinceContact(), m.probe.timeWithoutQuorum()), m.Clock.Now().Round(0)
 	voters, roundTrip := m.voterHealth()
 	silence = max(silence, roundTrip) // a response slower than UnreachableTimeout counts as no response
-	catchingUp := m.local.Host().AwaitsSnapshot()
+	catchingUp := m.local.Lag().AwaitsSnapshot
 	quorumLost := m.QuorumContext().Err() != nil // the context is canceled while there is no quorum
 	leaderless := silence >= m.UnreachableTimeout() || quorumLost && !catchingUp
 	h := health.Assess(voters, m.local.Manager.IsReady() && !quorumLost, leaderless, now.Add(-silence), now)
@@ -258,7 +259,7 @@ func hasLostDisk(r locktype.ReplicaHealth) bool {
 
 // predecessor returns the highest replica ID other than id that is recorded at address, or 0.
 func (m *Monitor) predecessor(id uint64, address string) (other uint64) {
-	for known, at := range m.local.Host().Addresses() {
+	for known, at := range m.local.Observation().Addresses {
 		if known != id && hostport.Same(at, address) {
 			other = max(other, known)
 		}
@@ -274,7 +275,7 @@ func (m *Monitor) notAddedSummary() string {
 		text = fmt.Sprintf("waiting to replace replica %d, which had this address: run `%s`, or call ReplaceReplica on a member",
 			dead, errs.ReplaceCommand(dead, m.ReplicaID(), m.address))
 	}
-	down := m.local.Host().Unreachable()
+	down := m.local.Observation().Unreachable
 	for _, id := range slices.Sorted(maps.Keys(down)) {
 		text += fmt.Sprintf("; replica %d: %s", id, peer.Printable(down[id].Error()))
 	}
@@ -309,7 +310,7 @@ func (m *Monitor) updateOutage() {
 // logWaitingReplicas logs, once each, the replicas that have connected to this replica but are not members.
 func (m *Monitor) logWaitingReplicas() {
 	voters := m.local.Engine(shard.FirstGroup).Members()
-	connectedPeers := m.local.Host().ElectionTimeouts() // only the keys matter: each peer reports its timeout when it connects
+	connectedPeers := m.local.Observation().ElectionTimeouts // only the keys matter: each peer reports its timeout when it connects
 	maps.DeleteFunc(connectedPeers, func(id uint64, _ time.Duration) bool {
 		_, isVoter := voters[id]
 		return isVoter || m.loggedWaiting[id]
@@ -328,7 +329,7 @@ func (m *Monitor) logWaitingReplicas() {
 		if m.loggedWaiting[id] = true; membership.Member(id) != nil || membership.Removed[id] {
 			continue
 		}
-		address := m.local.Host().Addresses()[id]
+		address := m.local.Observation().Addresses[id]
 		if dead := membersAt([]raft.Membership{membership}, address); address != "" && len(dead) > 0 {
 			m.Log.Info("a replica waits to replace the member that had its address: call ReplaceReplica", "replica", id, "address", address,
 				"command", errs.ReplaceCommand(dead[0], id, address))

@@ -56,7 +56,7 @@ func (m *Monitor) checkQuorum() (quorum context.Context, undecided bool) {
 	defer q.mu.Unlock()
 	// All is well if every group has a leader that is in contact with a quorum. But a replica that is catching up
 	// (waiting for a snapshot) cannot serve calls, and so counts as having no leader.
-	if m.local.Manager.AllGroupsInContact() && !m.local.Host().AwaitsSnapshot() {
+	if m.local.Manager.AllGroupsInContact() && !m.local.Lag().AwaitsSnapshot {
 		if q.unavailableSince = 0; q.ctx.Err() != nil {
 			q.ctx, q.cancel = context.WithCancelCause(context.Background())
 		}

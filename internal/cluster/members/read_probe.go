@@ -32,7 +32,7 @@ func (p *readProbe) starved() bool {
 // maybeStart starts a series of reads in the background if there has been an election or this process is starved. The
 // series continues until a read succeeds.
 func (p *readProbe) maybeStart() {
-	_, term := p.local.Engine(shard.FirstGroup).Leader()
+	_, term := p.local.Leader(shard.FirstGroup)
 	sessionManager := p.local.Manager // it starts with the Raft engine, and is ready once it can serve lock calls
 	ready, starved := sessionManager.IsReady(), sessionManager.Started() && p.starved()
 	p.mu.Lock()
@@ -61,7 +61,7 @@ func (p *readProbe) run() {
 // of a ready replica have been failing, minus the slack for scheduling delay. It returns 0 if the term has not changed
 // and the process is not starved: the replica is then more likely catching up than cut off.
 func (p *readProbe) timeWithoutQuorum() time.Duration {
-	_, term := p.local.Engine(shard.FirstGroup).Leader()
+	_, term := p.local.Leader(shard.FirstGroup)
 	failingFor, firstTerm := p.currentSeries()
 	if failingFor == 0 || !p.local.Manager.IsReady() || !p.starved() && term == firstTerm {
 		return 0

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 )
 
@@ -13,9 +15,9 @@ import (
 type risk struct{ topic, message string }
 
 // risks returns the configuration risks that this replica can detect.
-func (m *Monitor) risks(voters map[uint64]string) (all []risk) {
+func (m *Monitor) risks(o raft.Observation) (all []risk) {
 	peerListMismatch, _ := m.peerListMismatch.Load().(string) // a warning if the members' addresses differ from Options.Peers
-	for _, r := range []risk{{"zones", m.zoneRisk(voters)}, {"election timeouts", m.electionRisk()}, {"addresses", m.addressRisk()}, {"peers", peerListMismatch}} {
+	for _, r := range []risk{{"zones", zoneRisk(o.Voters, o.Zones)}, {"election timeouts", m.electionRisk(o.ElectionTimeouts)}, {"addresses", m.addressRisk(o.Addresses)}, {"peers", peerListMismatch}} {
 		if r.message != "" {
 			all = append(all, r)
 		}
@@ -24,8 +26,8 @@ func (m *Monitor) risks(voters map[uint64]string) (all []risk) {
 }
 
 // electionRisk returns a warning that lists the replicas whose election timeout differs from this replica's, or "".
-func (m *Monitor) electionRisk() string {
-	own, others := m.ElectionTimeout, m.local.Host().ElectionTimeouts()
+func (m *Monitor) electionRisk(others map[uint64]time.Duration) string {
+	own := m.ElectionTimeout
 	differ := slices.DeleteFunc(slices.Sorted(maps.Keys(others)), func(id uint64) bool { return others[id] == own })
 	if len(differ) == 0 {
 		return ""
@@ -40,8 +42,8 @@ func (m *Monitor) electionRisk() string {
 
 // addressRisk returns a warning if exactly one of this replica and a peer has a loopback address, which other machines
 // cannot dial. Otherwise it returns "".
-func (m *Monitor) addressRisk() string {
-	own, addresses := m.address, m.local.Host().Addresses()
+func (m *Monitor) addressRisk(addresses map[uint64]string) string {
+	own := m.address
 	for _, id := range slices.Sorted(maps.Keys(addresses)) {
 		other := cmp.Or(addresses[id], own)
 		if id == m.ReplicaID() || replica.IsLoopback(own) == replica.IsLoopback(other) {
@@ -59,13 +61,13 @@ func (m *Monitor) addressRisk() string {
 
 // zoneRisk returns a warning if the loss of a single zone (failure domain) would leave no quorum, or "". A voter that
 // advertises no zone counts as a zone of its own.
-func (m *Monitor) zoneRisk(voters map[uint64]string) string {
+func zoneRisk(voters, zoneOf map[uint64]string) string {
 	if len(voters) < 3 {
 		return "" // with so few voters, no placement avoids the risk
 	}
 	zones := make(map[string]int)
 	for id := range voters {
-		if zone := m.local.Host().Zone(id); zone != "" {
+		if zone := zoneOf[id]; zone != "" {
 			zones[zone]++
 		}
 	}

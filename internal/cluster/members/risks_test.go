@@ -1,15 +1,12 @@
 package members
 
 import (
+	"strings"
 	"testing"
 
-	"github.com/benbjohnson/clock"
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/cluster/local"
-	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
-	"github.com/quorumlock/quorumlock/internal/session"
 )
 
 // An address of one machine beside those of others is warned of, and all on one machine are
@@ -27,19 +24,11 @@ func TestLoopbackAmongOthers(t *testing.T) {
 		{"a:1", "[::ffff:127.0.0.1]:2", true},
 		{"a:1", "", false},
 	} {
-		m := &Monitor{Env: &proc.Env{Config: proc.Config{ReplicaID: 1}}, address: tt.own,
-			local: replicaOn(placed{at: map[uint64]string{1: "elsewhere:1", 2: tt.other}})}
-		require.Equal(t, tt.warns, m.addressRisk() != "", "%+v: %s", tt, m.addressRisk())
+		m := &Monitor{Env: &proc.Env{Config: proc.Config{ReplicaID: 1}}, address: tt.own}
+		risk := m.addressRisk(map[uint64]string{1: "elsewhere:1", 2: tt.other})
+		require.Equal(t, tt.warns, risk != "", "%+v: %s", tt, risk)
 	}
 }
-
-// placed is a host of which only the addresses are asked.
-type placed struct {
-	raft.Host
-	at map[uint64]string
-}
-
-func (p placed) Addresses() map[uint64]string { return p.at }
 
 // A warning names the zone whose loss would take the majority: 2-2-1 is right.
 //
@@ -62,36 +51,15 @@ func TestZoneRisk(t *testing.T) {
 		"aabbcc-": "",
 	}
 	for zones, want := range tests {
-		m := &Monitor{local: replicaOn(zoned{zones: zones})}
-		voters := make(map[uint64]string)
-		for i := range zones {
-			voters[uint64(i+1)] = ""
+		voters, zoneOf := make(map[uint64]string), make(map[uint64]string)
+		for i, zone := range zones {
+			voters[uint64(i+1)], zoneOf[uint64(i+1)] = "", strings.Trim(string(zone), "-")
 		}
-		risk := m.zoneRisk(voters)
+		risk := zoneRisk(voters, zoneOf)
 		if want == "" {
 			require.Empty(t, risk, zones)
 			continue
 		}
 		require.Contains(t, risk, want, zones)
 	}
-}
-
-// zoned is a host of which only the zones are asked.
-type zoned struct {
-	raft.Host
-	zones string
-}
-
-func (z zoned) Zone(replica uint64) string {
-	if zone := z.zones[replica-1 : replica]; zone != "-" {
-		return zone
-	}
-	return ""
-}
-
-// replicaOn returns a replica that has a host and no groups.
-func replicaOn(host raft.Host) *local.Replica {
-	r := local.NewReplica(proc.New(proc.Config{Clock: clock.New()}), session.Config{}, local.Hooks{})
-	r.Attach(host, raft.Identity{})
-	return r
 }

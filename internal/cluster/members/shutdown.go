@@ -21,7 +21,7 @@ import (
 func (ro *Roster) AwaitQuorumLossOrSessionExpiry(ctx context.Context, sessionsExpired func() bool) bool {
 	silentSince := make(map[uint64]time.Duration) // when each voter stopped responding, on the monotonic ro.LeaseClock
 	for ctx.Err() == nil {
-		if sessionsExpired() {
+		if sessionsExpired() || ro.local.Host() == nil {
 			return true
 		}
 		stopped := make(map[uint64]bool)

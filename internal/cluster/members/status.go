@@ -2,12 +2,10 @@ package members
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
-	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -22,6 +20,7 @@ type clusterView struct {
 	voters      map[uint64]string
 	unreachable map[uint64]error
 	risks       []risk
+	warnings    []string
 }
 
 // AddStatus adds the health, the voters and the related warnings to s. It does not block on a stalled disk.
@@ -34,7 +33,7 @@ func (m *Monitor) AddStatus(s *locktype.Status) {
 	for _, risk := range v.risks {
 		s.Warnings = append(s.Warnings, risk.message)
 	}
-	s.Warnings = append(s.Warnings, m.local.Host().Warnings()...)
+	s.Warnings = append(s.Warnings, v.warnings...)
 	switch ownDelays, stall := m.Delays.Local(), m.Delays.diskStall(); {
 	case stall > 0 && s.Health.Level != locktype.HealthNoMajority: // at that level the health summary already warns
 		s.Warnings = append(s.Warnings, m.stallMessage(stall))
@@ -54,8 +53,8 @@ func (m *Monitor) currentView() (clusterView, bool) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		voters := maps.Clone(m.local.Engine(shard.FirstGroup).Members())
-		v = clusterView{m.health(), voters, m.local.Host().Unreachable(), m.risks(voters)}
+		o := m.local.Observation()
+		v = clusterView{m.health(), o.Voters, o.Unreachable, m.risks(o), o.Warnings}
 	}()
 	timer := m.Clock.Timer(diskStallCheckInterval)
 	defer timer.Stop()
@@ -65,7 +64,7 @@ func (m *Monitor) currentView() (clusterView, bool) {
 			return v, true
 		case <-timer.C:
 		}
-		if writeAge := m.local.Host().PendingWrite(); writeAge >= diskStallCheckInterval/2 {
+		if writeAge := m.local.Lag().PendingWrite; writeAge >= diskStallCheckInterval/2 {
 			m.blockedReadDone.Store(&done)
 			return clusterView{}, false
 		}

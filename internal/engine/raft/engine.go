@@ -83,14 +83,6 @@ type Host interface {
 	// another cluster, yet lists this replica's address in its own Options.Peers. These calls may be concurrent.
 	PeerReady(ctx context.Context, onConflict func()) bool
 
-	// Zone returns the zone (failure domain) that a replica advertised, or "".
-	Zone(replica uint64) string
-
-	// ElectionTimeouts returns the election timeout that each other replica reported in its last handshake.
-	ElectionTimeouts() map[uint64]time.Duration
-	// Addresses returns the address at which each replica is dialed, as far as this replica knows.
-	Addresses() map[uint64]string
-
 	// DiskIDs returns disk IDs (random identifiers of data directories) by replica. seen holds this replica's own and
 	// those from its handshakes with peers. bound holds those recorded in the log.
 	DiskIDs() (seen, bound map[uint64][16]byte)
@@ -98,39 +90,19 @@ type Host interface {
 	// Connect opens a stream to another replica, which receives the other end in Events.OnStream.
 	Connect(ctx context.Context, replica uint64) (Stream, error)
 
-	// Unreachable returns the replicas to which a connection recently failed, with the errors.
-	Unreachable() map[uint64]error
+	// Observe returns what this replica knows of the others. It blocks while their records are written to disk.
+	Observe() Observation
 
-	// Warnings returns messages for the operator about processes of other clusters that were recently rejected, and
-	// about long-running snapshot transfers.
-	Warnings() []string
-
-	// LastContacts returns the last contact with each of the given replicas. While there is a leader, the values are
-	// the ones that the leader reports.
-	LastContacts(replicas []uint64) map[uint64]Contact
+	// Lag returns what delays the replicas. It never blocks, and also works during Close.
+	Lag() Lag
 
 	// RoundTrip returns the measured round trip to a group's leader, or from the leader to a quorum. It is a hint, and
 	// 0 if unknown.
 	RoundTrip(group int) time.Duration
 
-	// PeerFeatureLevels returns the highest feature level (version of the log format) that each connected peer
-	// supports, or 0 for a release that does not report one.
-	PeerFeatureLevels() map[uint64]byte
-
 	// ReportDelays sends this replica's measured CPU scheduling and disk latencies to its peers. It does not block. A
 	// report may be lost, so the caller must repeat it periodically.
 	ReportDelays(d Delays)
-
-	// Delays returns the latest report of each replica. Replicas of an older release send none.
-	Delays() map[uint64]DelayReport
-
-	// PendingWrite returns how long a write in progress has been waiting for the disk, or 0. It never blocks, and also
-	// works during Close. The start of a write to a metadata file is not recorded, so such a write is timed from the
-	// first PendingWrite call that observes it.
-	PendingWrite() time.Duration
-	// AwaitsSnapshot reports whether this replica has been waiting for a snapshot for several election timeouts. It
-	// never blocks.
-	AwaitsSnapshot() bool
 
 	// DeclineLeadership makes this replica reject leadership transfers from now on. It returns once the transfers that
 	// it has already accepted have succeeded or failed, or ctx is done.
@@ -147,6 +119,29 @@ type Host interface {
 	// Close stops the host immediately, and waits until no StateMachine call is in progress. It is idempotent, and safe
 	// to call concurrently with other methods, which then fail.
 	Close() error
+}
+
+// An Observation is a snapshot of what a replica knows of the others, by replica ID. The caller owns its maps.
+type Observation struct {
+	Voters      map[uint64]string  // Engine.Members of the first group
+	Contacts    map[uint64]Contact // with those voters; while there is a leader, as it reports them
+	Unreachable map[uint64]error   // why connections have recently failed
+	Addresses   map[uint64]string  // also of non-voters and former members
+	Zones       map[uint64]string
+
+	ElectionTimeouts map[uint64]time.Duration // from the last handshake of each peer
+	FeatureLevels    map[uint64]byte          // the highest that each connected peer supports; 0 if it reports none
+
+	Warnings []string // about rejected processes of other clusters, and long snapshot transfers
+}
+
+// A Lag is a snapshot of what delays the replicas.
+type Lag struct {
+	// PendingWrite is how long a write of this replica has been waiting for the disk. A write to a metadata file is timed
+	// from the first snapshot that observes it.
+	PendingWrite   time.Duration
+	AwaitsSnapshot bool                   // this replica has been waiting for a snapshot for several election timeouts
+	Delays         map[uint64]DelayReport // the latest report of each replica; older releases send none
 }
 
 // A Contact describes the last contact with a replica.

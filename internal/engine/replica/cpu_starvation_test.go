@@ -50,14 +50,14 @@ func TestDelaysReachAllReplicas(t *testing.T) {
 		const waited = electionTimeout / 4 // news waits only for a heartbeat
 		time.Sleep(waited)
 		for _, r := range c.running {
-			reports := r.host.Delays()
+			reports := r.host.Lag().Delays
 			for id := range c.running {
 				require.Equal(t, of(id), reports[id].Delays)
 				require.Positive(t, reports[id].Age)
 			}
 		}
 		time.Sleep(10 * electionTimeout)
-		require.Greater(t, c.running[c.follower].host.Delays()[c.follower%3+1].Age, 9*electionTimeout, "passing it on makes no report younger")
+		require.Greater(t, c.running[c.follower].host.Lag().Delays[c.follower%3+1].Age, 9*electionTimeout, "passing it on makes no report younger")
 	})
 }
 

@@ -68,6 +68,16 @@ func (t *delayTracker) scheduling(replica uint64) time.Duration {
 	return max(t.reports[replica].Scheduling, 0)
 }
 
+func (t *delayTracker) all() map[uint64]raft.DelayReport {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	all := make(map[uint64]raft.DelayReport, len(t.reports))
+	for id, d := range t.reports {
+		all[id] = raft.DelayReport{Delays: d.Delays, Age: time.Since(d.at)}
+	}
+	return all
+}
+
 // shouldSend reports whether d is due to be sent to the leader, and if so records it as sent.
 func (t *delayTracker) shouldSend(leader uint64, d raft.Delays, every time.Duration) bool {
 	t.mu.Lock()
@@ -108,17 +118,6 @@ func (r *Replica) ReportDelays(d raft.Delays) {
 			r.sendAsync(id, kindDelays, text)
 		}
 	}
-}
-
-// Delays implements raft.Host.
-func (r *Replica) Delays() map[uint64]raft.DelayReport {
-	r.delays.mu.Lock()
-	defer r.delays.mu.Unlock()
-	all := make(map[uint64]raft.DelayReport, len(r.delays.reports))
-	for id, d := range r.delays.reports {
-		all[id] = raft.DelayReport{Delays: d.Delays, Age: time.Since(d.at)}
-	}
-	return all
 }
 
 // handleDelayReport decodes and stores a peer's delay report.

@@ -8,7 +8,6 @@ import (
 	"io"
 	"maps"
 	"net"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -69,8 +68,9 @@ func (r *Replica) livenessReportLoop() {
 			continue
 		}
 		r.transport.followerProgress.startTrackingResponseTimes(sortedIDs(s.Members()))
-		all, delayReports := make(map[uint64]voterContact), r.Delays()
-		for id, c := range r.LastContacts(sortedIDs(s.Members())) {
+		all, view, delayReports := make(map[uint64]voterContact), r.liveness(), r.delays.all()
+		for id := range s.Members() {
+			c := view.contact(id)
 			entry := voterContact{Ago: c.Ago, CatchingUp: c.SnapshotStatus, RoundTrip: c.RoundTrip}
 			if c.Err != nil {
 				entry.Err = c.Err.Error()
@@ -112,96 +112,114 @@ func (r *Replica) handleLivenessReport(from uint64, text []byte) error {
 	return nil
 }
 
-// LastContacts implements raft.Host. It returns the last contact with each replica. A follower uses the leader's
-// liveness report. Without a leader, the replica combines its own observations with the last report.
-func (r *Replica) LastContacts(replicas []uint64) map[uint64]raft.Contact {
-	leader, term := r.shards[0].Leader()
-	isFollower := leader != 0 && leader != r.id && r.inContactWith(leader)
-	unreachable, left := r.peers.Unreachable(), r.LeftGracefully()
-	report := r.receivedLiveness.Load()
-	fromCurrentLeader := report != nil && report.leader == leadership{leader, term}
-	// After an outage of this replica, heartbeats arrive before the next report. The old report would wrongly show the
-	// other voters as silent.
-	tooOld := fromCurrentLeader && time.Since(report.receivedAt) >= 3*r.electionTimeout
-	if isFollower && report != nil && (!fromCurrentLeader || tooOld) {
-		report, fromCurrentLeader = report.onlySilentVoters(r.electionTimeout), false
-	}
-	all := make(map[uint64]raft.Contact, len(replicas))
-	for _, id := range replicas {
-		reported := report.contact(id)
-		own := raft.Contact{Ago: r.peers.SinceContact(id), Err: unreachableReason(unreachable[id])}
-		// A peer announces its shutdown over a new connection, whose handshake clears any rejection recorded for it. A
-		// rejection that is still recorded is thus newer than the shutdown, and takes precedence.
-		if left[id] && !peer.IsRejected(unreachable[id]) {
-			own.Err = errLeftGracefully
-		}
-		// A replica that is catching up may still list a voter that the leader has removed, and that the report omits.
-		// The omission counts as a removal in two cases: this replica cannot reach the voter, or the report omits this
-		// replica too.
-		removed := fromCurrentLeader && !report.includes(id) && (own.Err != nil || !report.includes(r.id))
-		switch {
-		case id == r.id && !(isFollower && r.leaderReportsNoContact(leader)):
-			all[id] = raft.Contact{}
-		case isFollower && id != leader && !removed && (fromCurrentLeader || own.Err == nil || tooOld && errors.Is(own.Err, errNoAnswer)):
-			all[id] = reported
-		default:
-			if reported.Ago >= 0 && (own.Ago < 0 || reported.Ago < own.Ago) {
-				own.Ago = reported.Ago
-			}
-			if leader == r.id && own.Ago >= 0 {
-				own.Ago = max(own.Ago, r.transport.followerProgress.sinceLastResponse(id))
-			}
-			if failing, err := r.peers.Undialable(id); err != nil && own.Ago >= 0 && failing > max(own.Ago, r.electionTimeout) { // it reaches us, but we cannot dial it
-				own.Ago, own.Err = failing, cmp.Or(own.Err, unreachableReason(err))
-			}
-			// BaseTimeout is the unit of network timeouts: the election timeout, but at least a second.
-			if own.Err == nil && own.Ago >= 3*peer.BaseTimeout(r.electionTimeout) && r.peers.OutboundOnly(id) {
-				own.Err = errOutboundOnly
-			}
-			all[id] = own
-		}
-		c := all[id]
-		if c.SnapshotStatus = r.transport.snapshots.describeSlowTransfers(id, r.electionTimeout); c.SnapshotStatus == "" && isFollower && fromCurrentLeader {
-			c.SnapshotStatus = reported.SnapshotStatus
-		}
-		if c.SnapshotStatus == "" && id == r.id && r.AwaitsSnapshot() { // a transfer that the report does not show, from another group's leader
-			c.SnapshotStatus = "receiving a snapshot"
-		}
-		switch {
-		case isFollower && id == r.id:
-			c.RoundTrip = r.roundTripIfAtLeast(leader, r.electionTimeout)
-		case leader == r.id && id != r.id:
-			c.RoundTrip = r.roundTripIfAtLeast(id, r.electionTimeout)
-		case !isFollower && id != r.id: // an election takes two round trips
-			c.RoundTrip = r.roundTripIfAtLeast(id, r.electionTimeout/2)
-		}
-		all[id] = c
-	}
-	return all
+// A livenessView combines the leader's liveness report with this replica's own connections, at one moment.
+type livenessView struct {
+	r           *Replica
+	leader      uint64
+	isFollower  bool            // of a leader that it is in contact with
+	report      *livenessReport // may be nil
+	isCurrent   bool            // the report is from that leader
+	isOld       bool
+	unreachable map[uint64]error
+	left        map[uint64]bool
 }
 
-// Unreachable implements raft.Host. Followers dial each other in an election and rarely afterwards, so no successful dial
-// clears their failures. The leader's liveness report shows that such a replica has recovered.
-func (r *Replica) Unreachable() map[uint64]error {
-	all := r.peers.Unreachable()
-	if len(all) == 0 {
-		return all
+func (r *Replica) liveness() *livenessView {
+	leader, term := r.shards[0].Leader()
+	v := &livenessView{r: r, leader: leader, isFollower: leader != 0 && leader != r.id && r.inContactWith(leader),
+		unreachable: r.peers.Unreachable(), left: r.LeftGracefully(), report: r.receivedLiveness.Load()}
+	v.isCurrent = v.report != nil && v.report.leader == leadership{leader, term}
+	// After an outage of this replica, heartbeats arrive before the next report. The old report would wrongly show the
+	// other voters as silent.
+	v.isOld = v.isCurrent && time.Since(v.report.receivedAt) >= 3*r.electionTimeout
+	if v.isFollower && v.report != nil && (!v.isCurrent || v.isOld) {
+		v.report, v.isCurrent = v.report.onlySilentVoters(r.electionTimeout), false
 	}
-	for id, c := range r.LastContacts(slices.Collect(maps.Keys(all))) {
-		if c.Err == nil && c.Ago >= 0 && r.peers.Outdated(all[id], time.Now().Add(-c.Ago)) {
-			delete(all, id)
-		}
+	return v
+}
+
+// contact returns the last contact with a replica.
+func (v *livenessView) contact(id uint64) (c raft.Contact) {
+	r, err := v.r, unreachableReason(v.unreachable[id])
+	// A peer announces its shutdown over a new connection, whose handshake clears any rejection recorded for it. A
+	// rejection that is still recorded is thus newer than the shutdown, and takes precedence.
+	if v.left[id] && !peer.IsRejected(v.unreachable[id]) {
+		err = errLeftGracefully
 	}
+	switch {
+	case id == r.id && !(v.isFollower && r.leaderReportsNoContact(v.leader)):
+	case v.isFollower && id != v.leader && v.trustsReport(id, err):
+		c = v.report.contact(id)
+	default:
+		c = v.ownContact(id, err)
+	}
+	switch c.SnapshotStatus = v.snapshotStatus(id); {
+	case v.isFollower && id == r.id:
+		c.RoundTrip = v.roundTripIfAtLeast(v.leader, r.electionTimeout)
+	case v.isFollower || id == r.id:
+	case v.leader == r.id:
+		c.RoundTrip = v.roundTripIfAtLeast(id, r.electionTimeout)
+	default: // an election takes two round trips
+		c.RoundTrip = v.roundTripIfAtLeast(id, r.electionTimeout/2)
+	}
+	return c
+}
+
+// trustsReport reports whether the leader knows better of a voter than this follower, whose dial has ended with err.
+func (v *livenessView) trustsReport(id uint64, err error) bool {
+	if v.isCurrent { // a replica that is catching up may still list a voter that the leader has removed, and omits
+		return v.report.includes(id) || err == nil && v.report.includes(v.r.id)
+	}
+	return err == nil || v.isOld && errors.Is(err, errNoAnswer)
+}
+
+// ownContact returns what this replica's connections show of another, unless the last report has a later contact.
+func (v *livenessView) ownContact(id uint64, err error) raft.Contact {
+	r, ago := v.r, v.r.peers.SinceContact(id)
+	if reported := v.report.contact(id).Ago; reported >= 0 && (ago < 0 || reported < ago) {
+		ago = reported
+	}
+	if v.leader == r.id && ago >= 0 {
+		ago = max(ago, r.transport.followerProgress.sinceLastResponse(id))
+	}
+	if failing, dialErr := r.peers.Undialable(id); dialErr != nil && ago >= 0 && failing > max(ago, r.electionTimeout) { // it reaches us, but we cannot dial it
+		ago, err = failing, cmp.Or(err, unreachableReason(dialErr))
+	}
+	if err == nil && ago >= 3*peer.BaseTimeout(r.electionTimeout) && r.peers.OutboundOnly(id) {
+		err = errOutboundOnly
+	}
+	return raft.Contact{Ago: ago, Err: err}
+}
+
+func (v *livenessView) snapshotStatus(id uint64) string {
+	r := v.r
+	status := r.transport.snapshots.describeSlowTransfers(id, r.electionTimeout)
+	if status == "" && v.isFollower && v.isCurrent {
+		status = v.report.contact(id).SnapshotStatus
+	}
+	if status == "" && id == r.id && r.transport.snapshotNotices.keepArriving(r.electionTimeout) { // from another group's leader
+		return "receiving a snapshot"
+	}
+	return status
+}
+
+// stillUnreachable returns the failed connections. Followers dial each other in an election and rarely afterwards, so no
+// successful dial clears their failures. The report shows that such a replica has recovered.
+func (v *livenessView) stillUnreachable() map[uint64]error {
+	all := maps.Clone(v.unreachable)
+	maps.DeleteFunc(all, func(id uint64, err error) bool {
+		c := v.contact(id)
+		return c.Err == nil && c.Ago >= 0 && v.r.peers.Outdated(err, time.Now().Add(-c.Ago))
+	})
 	return all
 }
 
 // roundTripIfAtLeast returns the round-trip time to a replica if it is at least limit, and otherwise 0. The limit is
-// raised by the scheduling delays at both ends, which slow the keepalives but are not the network's fault. A keepalive
-// may wait for a CPU several times at each end. The count for a linearizable read, raft.GoroutineWakeupsPerRead, serves
-// as the estimate of how many times.
-func (r *Replica) roundTripIfAtLeast(id uint64, limit time.Duration) time.Duration {
-	took := r.peers.SustainedHighRoundTrip(id) // 0 if below half an election timeout
-	if took == 0 || took < limit+r.schedulingSlack(raft.GoroutineWakeupsPerRead)+raft.GoroutineWakeupsPerRead*r.Delays()[id].Scheduling {
+// raised by the scheduling delays at both ends, which slow a keepalive about as much as a read but are not the
+// network's fault.
+func (v *livenessView) roundTripIfAtLeast(id uint64, limit time.Duration) time.Duration {
+	took := v.r.peers.SustainedHighRoundTrip(id) // 0 if below half an election timeout
+	if took == 0 || took < limit+v.r.schedulingSlack(raft.GoroutineWakeupsPerRead)+raft.GoroutineWakeupsPerRead*v.r.delays.scheduling(id) {
 		return 0
 	}
 	return took

@@ -32,14 +32,14 @@ func testFollowersKnowWhomTheLeaderHears(t *testing.T) {
 	require.ErrorIs(t, r.handleLivenessReport(leader, []byte("{")), errInvalidMessage)
 	testenv.Eventually(t, "the other one is heard again and again", func() bool {
 		told := r.receivedLiveness.Load()
-		return told != nil && time.Since(told.receivedAt) < r.electionTimeout/2 && r.LastContacts([]uint64{other})[other].Ago < r.electionTimeout
+		return told != nil && time.Since(told.receivedAt) < r.electionTimeout/2 && r.Observe().Contacts[other].Ago < r.electionTimeout
 	})
 	c.close(other)
 	testenv.Eventually(t, "it is missed, and the reason is known", func() bool {
-		contact := r.LastContacts([]uint64{other})[other]
+		contact := r.Observe().Contacts[other]
 		return contact.Ago > 2*r.electionTimeout && contact.Err != nil && strings.HasSuffix(contact.Err.Error(), "nobody listens at "+c.options[other].Address)
 	})
-	require.Zero(t, r.LastContacts([]uint64{follower})[follower])
+	require.Zero(t, r.Observe().Contacts[follower])
 
 	told := *r.receivedLiveness.Load()
 	told.leader.term--

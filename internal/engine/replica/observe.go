@@ -4,31 +4,42 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// RoundTrip implements raft.Host. It returns the measured round-trip time to a group's leader or, on the leader, to a
-// quorum.
-func (r *Replica) RoundTrip(group int) time.Duration { return r.shards[group].roundTrip() }
-
-// Warnings implements raft.Host. It lists peers from other clusters, and snapshot transfers, which mean that a replica
-// is behind.
-func (r *Replica) Warnings() []string {
-	return append(r.peers.ForeignPeers(), r.transport.snapshots.describeProgress(r.id, r.electionTimeout)...)
+// Observe implements raft.Host.
+func (r *Replica) Observe() raft.Observation {
+	view := r.liveness()
+	o := raft.Observation{
+		Voters: r.shards[0].Members(), Contacts: make(map[uint64]raft.Contact), Unreachable: view.stillUnreachable(), Addresses: r.Addresses(),
+		Zones: map[uint64]string{r.id: r.self.Zone}, ElectionTimeouts: r.peers.ElectionTimeouts(), FeatureLevels: r.peers.Levels(),
+		Warnings: append(r.peers.ForeignPeers(), r.transport.snapshots.describeProgress(r.id, r.electionTimeout)...),
+	}
+	for id := range o.Voters {
+		o.Contacts[id] = view.contact(id)
+	}
+	for id := range o.Addresses {
+		o.Zones[id] = r.Zone(id)
+	}
+	maps.DeleteFunc(o.ElectionTimeouts, func(id uint64, _ time.Duration) bool { return r.registry.store.Removed(id) })
+	return o
 }
 
-func (r *Replica) PeerFeatureLevels() map[uint64]byte { return r.peers.Levels() }
+// Lag implements raft.Host.
+func (r *Replica) Lag() raft.Lag {
+	pending := max(r.transport.logStore.PendingWrite(), r.metadataWriteTimer.pending(r.awaitMetadataWrites))
+	return raft.Lag{PendingWrite: pending, AwaitsSnapshot: r.transport.snapshotNotices.keepArriving(r.electionTimeout), Delays: r.delays.all()}
+}
+
+// RoundTrip implements raft.Host.
+func (r *Replica) RoundTrip(group int) time.Duration { return r.shards[group].roundTrip() }
 
 func (r *Replica) Zone(replica uint64) string {
 	if replica == r.id {
 		return r.self.Zone
 	}
 	return r.registry.store.Zone(replica)
-}
-
-func (r *Replica) ElectionTimeouts() map[uint64]time.Duration {
-	all := r.peers.ElectionTimeouts()
-	maps.DeleteFunc(all, func(id uint64, _ time.Duration) bool { return r.registry.store.Removed(id) })
-	return all
 }
 
 func (r *Replica) Addresses() map[uint64]string {
@@ -53,10 +64,4 @@ func (r *Replica) DiskIDs() (seen, bound map[uint64][16]byte) {
 	}
 	seen[r.id] = r.self.DiskID
 	return seen, bound
-}
-
-// PendingWrite implements raft.Host. It returns how long a write to the log or to a metadata file has been in progress,
-// or 0.
-func (r *Replica) PendingWrite() time.Duration {
-	return max(r.transport.logStore.PendingWrite(), r.metadataWriteTimer.pending(r.awaitMetadataWrites))
 }

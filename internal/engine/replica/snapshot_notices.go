@@ -24,14 +24,13 @@ func (n *snapshotNotices) recordArrival(electionTimeout time.Duration) {
 	n.last = time.Now()
 }
 
-// AwaitsSnapshot implements raft.Host. It reports whether notices keep arriving. It requires at least two notices,
+// keepArriving reports whether notices keep arriving. It requires at least two notices,
 // since the transfer may end soon after the first. Notices are sent one election timeout apart, but the series needs to
 // span only half of that time, in case a notice arrives a little early.
-func (r *Replica) AwaitsSnapshot() bool {
-	n := &r.transport.snapshotNotices
+func (n *snapshotNotices) keepArriving(electionTimeout time.Duration) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return time.Since(n.last) < 2*r.electionTimeout && n.last.Sub(n.first) >= r.electionTimeout/2
+	return time.Since(n.last) < 2*electionTimeout && n.last.Sub(n.first) >= electionTimeout/2
 }
 
 // sendSnapshotNotices sends a notice to each follower whose transfers have lasted for an election timeout.

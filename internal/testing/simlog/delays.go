@@ -30,7 +30,7 @@ func (h host) ReportDelays(d raft.Delays) {
 	}
 }
 
-func (h host) Delays() map[uint64]raft.DelayReport {
+func (h host) Lag() raft.Lag {
 	r := h[0]
 	r.sim.Mu.Lock()
 	defer r.sim.Mu.Unlock()
@@ -38,7 +38,7 @@ func (h host) Delays() map[uint64]raft.DelayReport {
 	for id, d := range r.delays {
 		all[id] = raft.DelayReport{Delays: d.Delays, Age: time.Since(d.at)}
 	}
-	return all
+	return raft.Lag{Delays: all}
 }
 
 // Synced tells a replica that a write to its log took so long.

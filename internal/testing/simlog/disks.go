@@ -21,14 +21,3 @@ func (p *peers) disk(id uint64) Disk {
 	}
 	return Disk{Replica: id, Storage: Storage(id)}
 }
-
-// Addresses has the replicas whose disks were mounted.
-func (h host) Addresses() map[uint64]string {
-	places := make(map[uint64]string)
-	h[0].sim.Peers.note(func(p *peers) {
-		for id := range p.disks {
-			places[id] = p.where[id]
-		}
-	})
-	return places
-}

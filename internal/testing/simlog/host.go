@@ -3,6 +3,7 @@ package simlog
 import (
 	"context"
 	"errors"
+	"maps"
 	"sync"
 	"time"
 
@@ -41,11 +42,6 @@ func (h host) PeerLists(context.Context) map[uint64][]string { return nil }
 // PeerReady likewise finds nobody.
 func (h host) PeerReady(context.Context, func()) bool { return false }
 
-func (h host) Zone(replica uint64) (zone string) {
-	h[0].sim.Peers.note(func(p *peers) { zone = p.zones[replica] })
-	return zone
-}
-
 // simPeers is what replicas know of each other beside the logs of the groups.
 type peers struct {
 	mu             sync.Mutex // after that of any sim
@@ -70,8 +66,6 @@ func (p *peers) Removed(id uint64) (yes bool) {
 }
 
 func (h host) RoundTrip(int) time.Duration { return 0 }
-func (h host) PendingWrite() time.Duration { return 0 }
-func (h host) AwaitsSnapshot() bool        { return false }
 
 // DeclineLeadership has nothing to wait for: a transfer takes no time.
 func (h host) DeclineLeadership(context.Context) {}
@@ -120,30 +114,29 @@ func (h host) Close() error {
 	return nil
 }
 
-func (h host) LastContacts(replicas []uint64) map[uint64]raft.Contact {
+// Observe knows the addresses of the replicas whose disks were mounted.
+func (h host) Observe() raft.Observation {
 	r := h[0]
+	o := raft.Observation{Voters: maps.Clone(r.Members()), Contacts: make(map[uint64]raft.Contact), Addresses: make(map[uint64]string), FeatureLevels: make(map[uint64]byte)}
 	r.sim.Mu.Lock()
 	defer r.sim.Mu.Unlock()
-	all := make(map[uint64]raft.Contact)
-	for _, id := range replicas {
-		if other := r.sim.Replicas[id]; id != r.Id && (other == nil || !r.Connected() || !other.Connected()) {
-			all[id] = raft.Contact{Ago: -1, Err: errCutOff}
+	r.sim.Peers.note(func(p *peers) {
+		o.Zones = maps.Clone(p.zones)
+		for id := range p.disks {
+			o.Addresses[id] = p.where[id]
+		}
+	})
+	for id, other := range r.sim.Replicas {
+		if id != r.Id && r.Connected() && other.Connected() {
+			o.FeatureLevels[id] = other.level
 		}
 	}
-	return all
+	for id := range o.Voters {
+		if _, connected := o.FeatureLevels[id]; id != r.Id && !connected {
+			o.Contacts[id] = raft.Contact{Ago: -1, Err: errCutOff}
+		}
+	}
+	return o
 }
 
 var errCutOff = errors.New("cut off")
-
-func (h host) PeerFeatureLevels() map[uint64]byte {
-	r := h[0]
-	r.sim.Mu.Lock()
-	defer r.sim.Mu.Unlock()
-	levels := make(map[uint64]byte)
-	for id, other := range r.sim.Replicas {
-		if id != r.Id && r.Connected() && other.Connected() {
-			levels[id] = other.level
-		}
-	}
-	return levels
-}

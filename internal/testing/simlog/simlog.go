@@ -164,12 +164,6 @@ func Storage(id uint64) (s [16]byte) {
 	return s
 }
 
-func (host) Unreachable() map[uint64]error { return nil }
-
-func (host) Warnings() []string { return nil }
-
-func (host) ElectionTimeouts() map[uint64]time.Duration { return nil }
-
 func (s *Sim) openIn(id uint64, level byte, m raft.StateMachine, ev raft.Events, leader func(leader, term uint64)) *Replica {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
