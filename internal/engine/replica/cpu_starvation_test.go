@@ -9,8 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/lni/dragonboat/v4/raftio"
-	"github.com/lni/dragonboat/v4/raftpb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
@@ -139,53 +137,26 @@ func TestStarvedFollowerHearsNoLeaderInAMinority(t *testing.T) {
 	})
 }
 
-// The process was stopped for an hour while its probe waited in the run queue.
-func TestStopDuringAProbeKeepsNoLeaderForLong(t *testing.T) {
-	inStarvedReplicas(t, func(t *testing.T, c *starvedReplicas) {
-		c.net.Isolate(c.lead)
-		h := &c.running[c.follower].host.(*Replica).transport.heartbeatRepeater
-		time.Sleep(h.overdueAfter() + h.r.tick)
-		h.mu.Lock()
-		h.lastProbeWait = time.Hour
-		h.mu.Unlock()
-		time.Sleep(heartbeatWakeups*maxProbeWait + 4*electionTimeout)
-		leader, _ := c.running[c.follower].Leader()
-		require.NotEqual(t, c.lead, leader)
-	})
-}
-
-// The timers of a stopped process fire when it resumes. By then the leader has given up the transfer.
-func TestOldRequestToTakeOverIsNotRepeated(t *testing.T) {
-	inStarvedReplicas(t, func(t *testing.T, c *starvedReplicas) {
-		r := c.running[c.follower].host.(*Replica)
-		_, term := r.shards[0].Leader()
-		leaderAfter := func(age time.Duration) uint64 {
-			r.deliverTimeoutNow(raftpb.MessageBatch{DeploymentId: r.transport.deploymentID, BinVer: raftio.TransportBinVersion},
-				raftpb.Message{Type: raftpb.TimeoutNow, ShardID: shardIDOf(0), From: c.lead, To: c.follower, Term: term}, time.Now().Add(-age))
-			time.Sleep(electionTimeout)
-			return c.leader()
-		}
-		require.Equal(t, c.lead, leaderAfter(electionTimeout))
-		require.Equal(t, c.follower, leaderAfter(electionTimeout/8))
-	})
-}
-
 // With a long election timeout, heartbeats are many ticks apart.
 func TestPunctualHeartbeatsCauseNoProbe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const election = 3 * time.Second
-		c := newSimulatedReplicas(t, 3, func(o *Config) { o.ElectionTimeout = election })
+		var asked [4]atomic.Int64 // on an idle follower, only a repeat asks for the delay of one wakeup
+		c := newSimulatedReplicas(t, 3, func(o *Config) {
+			count := &asked[o.ReplicaID]
+			o.ElectionTimeout, o.SchedulingSlack = election, func(wakeups int) time.Duration {
+				if wakeups == 1 {
+					count.Add(1)
+				}
+				return 0
+			}
+		})
 		c.openAll()
 		c.propose(c.leader(), "first")
 		time.Sleep(election)
-		start := time.Now()
+		follower := &asked[c.leader()%3+1]
+		follower.Store(0)
 		time.Sleep(3 * election)
-		for _, r := range c.running {
-			h := &r.host.(*Replica).transport.heartbeatRepeater
-			h.mu.Lock()
-			scheduled := h.scheduledUntil
-			h.mu.Unlock()
-			require.True(t, scheduled.Before(start))
-		}
+		require.Zero(t, follower.Load())
 	})
 }

@@ -1,7 +1,7 @@
 package replica
 
 import (
-	"slices"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -9,9 +9,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/dragonboat/v4/raftpb"
 
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
 )
 
 // catchUpInterval is the minimum time between two catch-up batches that a leader reads from its log, across all
@@ -29,9 +27,7 @@ const catchUpInterval = 5 * time.Millisecond
 // A catch-up batch is a Replicate message whose last entry is below the commit index that it carries. Its
 // acknowledgment covers only committed entries, so delaying it blocks no proposal.
 type flowControl struct {
-	electionTimeout time.Duration
-	readThrottle    raftlog.ReadThrottle      // makes a chosen log read return nothing, so that dragonboat sends no entries
-	deliver         func(raftpb.MessageBatch) // passes messages to dragonboat; must not be called with mu held
+	cfg *filterConfig
 
 	active       atomic.Bool // tracked is not empty; while false, incoming messages need not lock mu
 	mu           sync.Mutex
@@ -54,59 +50,39 @@ func (p *catchUpBatch) blocksResend() bool {
 	return p.acked || time.Since(p.sentAt) < p.attempt.TimeLimit
 }
 
-// isCatchUpBatch reports whether m carries only entries below its commit index.
-func isCatchUpBatch(m raftpb.Message) bool {
-	n := len(m.Entries)
-	return m.Type == raftpb.Replicate && n > 0 && m.Entries[n-1].Index < m.Commit
-}
-
-// filterOutgoing records the catch-up batches among outgoing messages, and drops those that are already in flight. The
-// duplicates would pile up in front of a slow follower.
-func (f *flowControl) filterOutgoing(batch raftpb.MessageBatch) raftpb.MessageBatch {
-	if slices.ContainsFunc(batch.Requests, isCatchUpBatch) {
-		batch.Requests = slices.DeleteFunc(slices.Clone(batch.Requests), f.trackOrDrop)
-	}
-	return batch
-}
-
-// trackOrDrop reports whether m should be dropped because it repeats a catch-up batch in flight. It starts tracking any
-// other catch-up batch.
-func (f *flowControl) trackOrDrop(m raftpb.Message) bool {
-	if !isCatchUpBatch(m) {
-		return false
+// outgoing records a catch-up batch, or drops it if it is already in flight. The duplicates would pile up in front of a
+// slow follower.
+func (f *flowControl) outgoing(m *raftpb.Message) bool {
+	if m.Type != raftpb.Replicate || len(m.Entries) == 0 || m.Entries[len(m.Entries)-1].Index >= m.Commit {
+		return true
 	}
 	last := m.Entries[len(m.Entries)-1].Index
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	key := raftio.GetNodeInfo(m.ShardID, m.To)
-	if f.tracked == nil {
-		f.tracked, f.timeouts = make(map[raftio.NodeInfo]*catchUpBatch), make(map[uint64]*raft.Timeout)
-	}
 	if f.timeouts[m.To] == nil {
 		f.timeouts[m.To] = new(raft.Timeout)
 	}
 	if p := f.tracked[key]; p != nil && p.term == m.Term && p.prevIndex == m.LogIndex && p.lastIndex == last {
 		if p.blocksResend() {
-			return true
+			return false
 		}
 		p.attempt.RecordTimeout()
 	}
-	attempt := f.timeouts[m.To].Begin(peer.BaseTimeout(f.electionTimeout))
+	attempt := f.timeouts[m.To].Begin(f.cfg.ResendTimeout)
 	f.tracked[key] = &catchUpBatch{term: m.Term, prevIndex: m.LogIndex, lastIndex: last, sentAt: time.Now(), attempt: attempt}
 	f.active.Store(true)
-	return false
+	return true
 }
 
-// filterIncoming returns the incoming messages that dragonboat should receive now. It holds back the acknowledgments of
-// catch-up batches.
-func (f *flowControl) filterIncoming(batch raftpb.MessageBatch) raftpb.MessageBatch {
+// incoming holds back the acknowledgments of catch-up batches.
+func (f *flowControl) incoming(messages []raftpb.Message) []raftpb.Message {
 	if !f.active.Load() {
-		return batch
+		return messages
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	kept := batch.Requests[:0]
-	for _, m := range batch.Requests {
+	return keep(messages, func(m *raftpb.Message) bool {
 		p, rejected := f.tracked[raftio.GetNodeInfo(m.ShardID, m.From)], m.Type == raftpb.ReplicateResp && m.Reject
 		switch {
 		case p == nil || m.Term < p.term:
@@ -116,10 +92,8 @@ func (f *flowControl) filterIncoming(batch raftpb.MessageBatch) raftpb.MessageBa
 		case m.Type == raftpb.ReplicateResp && m.LogIndex >= p.lastIndex && !p.acked:
 			p.acked = true
 			p.attempt.End(time.Since(p.sentAt), true /* succeeded */)
-			ack := batch // a copy of the envelope, with m as its only message
-			ack.Requests = []raftpb.Message{m}
-			f.scheduleAckLocked(p, ack)
-			continue
+			f.scheduleAckLocked(p, *m)
+			return false
 		case m.Type == raftpb.ReplicateResp && m.LogIndex > p.prevIndex && !p.acked:
 			// The follower's last response was lost, so it has more entries than dragonboat knew of and appended none
 			// of the batch. Dragonboat must see this response, or it would resend the same batch forever.
@@ -129,35 +103,30 @@ func (f *flowControl) filterIncoming(batch raftpb.MessageBatch) raftpb.MessageBa
 			// with a Hint confirms a ReadIndex request, and must pass unchanged.
 			m.Type, m.LogIndex = raftpb.ReplicateResp, 0
 		}
-		kept = append(kept, m)
-	}
-	batch.Requests = kept
-	return batch
+		return true
+	})
 }
 
 // forgetLocked stops tracking the batch that m responds to. The caller must hold f.mu.
-func (f *flowControl) forgetLocked(m raftpb.Message) {
+func (f *flowControl) forgetLocked(m *raftpb.Message) {
 	delete(f.tracked, raftio.GetNodeInfo(m.ShardID, m.From))
 	f.active.Store(len(f.tracked) > 0)
 }
 
-// removeReplica forgets the batches of a replica that was disconnected. This cancels its scheduled acknowledgments,
+// Disconnected forgets the catch-up batches of a replica. This cancels its scheduled acknowledgments,
 // because the next process with that replica ID may have a different data directory.
-func (f *flowControl) removeReplica(replica uint64) {
+func (c *filterChain) Disconnected(replica uint64) {
+	f := &c.flow
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.timeouts, replica)
-	for key := range f.tracked {
-		if key.ReplicaID == replica {
-			delete(f.tracked, key)
-		}
-	}
+	maps.DeleteFunc(f.tracked, func(key raftio.NodeInfo, _ *catchUpBatch) bool { return key.ReplicaID == replica })
 	f.active.Store(len(f.tracked) > 0)
 }
 
 // scheduleAckLocked schedules the delivery of an acknowledgment, at least catchUpInterval after the previous one. The
 // caller must hold f.mu.
-func (f *flowControl) scheduleAckLocked(p *catchUpBatch, ack raftpb.MessageBatch) {
+func (f *flowControl) scheduleAckLocked(p *catchUpBatch, ack raftpb.Message) {
 	at := time.Now()
 	if at.Before(f.nextDelivery) {
 		at = f.nextDelivery
@@ -170,28 +139,16 @@ func (f *flowControl) scheduleAckLocked(p *catchUpBatch, ack raftpb.MessageBatch
 // prevent that, it appends an Unreachable message, which returns the follower to the probing state, and a heartbeat
 // response, which permits one more batch. The acknowledgment itself makes dragonboat read and send the next entries
 // before it sees the Unreachable message, so deliverAck also makes that one log read return nothing.
-func (f *flowControl) deliverAck(p *catchUpBatch, ack raftpb.MessageBatch) {
-	m := ack.Requests[0]
+func (f *flowControl) deliverAck(p *catchUpBatch, m raftpb.Message) {
 	f.mu.Lock()
 	if f.tracked[raftio.GetNodeInfo(m.ShardID, m.From)] != p {
 		f.mu.Unlock()
 		return // canceled, or from an earlier term
 	}
-	f.forgetLocked(m)
+	f.forgetLocked(&m)
 	f.mu.Unlock()
-	f.readThrottle.SkipNext(m.ShardID, m.From, m.LogIndex+1)
+	f.cfg.SkipNextRead(m.ShardID, m.From, m.LogIndex+1)
 	unreachable := raftpb.Message{Type: raftpb.Unreachable, ShardID: m.ShardID, From: m.From, To: m.To}
 	heartbeatResp := raftpb.Message{Type: raftpb.HeartbeatResp, ShardID: m.ShardID, From: m.From, To: m.To, Term: m.Term}
-	ack.Requests = append(ack.Requests, unreachable, heartbeatResp)
-	f.deliver(ack)
-}
-
-// deliver passes delayed or locally generated messages to dragonboat, unless the replica is closed or its Raft traffic
-// is disabled.
-func (r *Replica) deliver(batch raftpb.MessageBatch) {
-	if r.transport.raftDisabled.Load() || !r.beginCall() {
-		return
-	}
-	defer r.endCall()
-	r.transport.handleBatch(batch)
+	f.cfg.Deliver(m, unreachable, heartbeatResp)
 }

@@ -161,44 +161,6 @@ func testReplicaReturnsByPortions(t *testing.T) {
 	require.LessOrEqual(t, slices.Max(way.portions), raftlog.MaxReadBytes)
 	require.Greater(t, len(way.portions), count*size/raftlog.MaxReadBytes)
 	require.Less(t, sent, 2*len(want)*(size+100), "portions were sent again and again")
-	fed := func(r *testReplica) bool {
-		f := &r.host.(*Replica).transport.flowControl
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		return !f.nextDelivery.IsZero()
-	}
-	require.True(t, fed(c.running[leader]), "the engine was left to its own ways")
-}
-
-// engineSide is a feeder and what it tells the engine.
-type engineSide struct {
-	flowControl
-	began  time.Time
-	noting sync.Mutex
-	heard  []hearing
-}
-
-type hearing struct {
-	after    time.Duration
-	messages []raftpb.Message
-}
-
-func newEngineSide() *engineSide {
-	e := &engineSide{began: time.Now()}
-	e.deliver = func(b raftpb.MessageBatch) {
-		e.noting.Lock()
-		defer e.noting.Unlock()
-		e.heard = append(e.heard, hearing{time.Since(e.began), b.Requests})
-	}
-	return e
-}
-
-func (e *engineSide) sends(m ...raftpb.Message) int {
-	return len(e.filterOutgoing(raftpb.MessageBatch{Requests: m}).Requests)
-}
-
-func (e *engineSide) hears(m ...raftpb.Message) []raftpb.Message {
-	return e.filterIncoming(raftpb.MessageBatch{Requests: m}).Requests
 }
 
 // replicates is a message of leader 1 in term 5 to a follower, with entries behind an index up to last.
@@ -219,17 +181,12 @@ func beats(shard, from, hint uint64) raftpb.Message {
 }
 
 func TestFlowControl(t *testing.T) {
-	alone := func(name string, f func(t *testing.T, e *engineSide)) {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { f(t, newEngineSide()) })
-		})
-	}
-	alone("leaves alone what is no portion", func(t *testing.T, e *engineSide) {
+	withFilters(t, "leaves alone what is no portion", func(t *testing.T, e *engineSide) {
 		require.Equal(t, 3, e.sends(replicates(1, 2, 10, 12, 11), replicates(1, 2, 12, 12, 12), beats(1, 2, 0)))
 		results := []raftpb.Message{confirms(1, 2, 12), beats(1, 2, 0)}
 		require.Equal(t, results, e.hears(slices.Clone(results)...))
 	})
-	alone("one portion at a time", func(t *testing.T, e *engineSide) {
+	withFilters(t, "one portion at a time", func(t *testing.T, e *engineSide) {
 		require.Equal(t, 1, e.sends(replicates(1, 2, 10, 20, 99)))
 		require.Empty(t, e.hears(confirms(1, 2, 20)), "the engine would send more at each entry")
 		synctest.Wait()
@@ -239,11 +196,10 @@ func TestFlowControl(t *testing.T) {
 		require.Equal(t, confirms(1, 2, 20), m[0])
 		require.Equal(t, raftpb.Unreachable, m[1].Type)
 		require.Equal(t, beats(1, 2, 0), m[2])
-		require.True(t, e.readThrottle.ConsumeSkip(1, 21), "the first question is not answered")
-		require.False(t, e.readThrottle.ConsumeSkip(1, 21), "the second is")
+		require.Equal(t, [][3]uint64{{1, 2, 21}}, e.skipped)
 		require.Equal(t, []raftpb.Message{confirms(1, 2, 20)}, e.hears(confirms(1, 2, 20)), "nothing is under way")
 	})
-	alone("pauses between the portions of all", func(t *testing.T, e *engineSide) {
+	withFilters(t, "pauses between the portions of all", func(t *testing.T, e *engineSide) {
 		for replica := uint64(2); replica <= 4; replica++ {
 			for shard := uint64(1); shard <= 2; shard++ {
 				e.sends(replicates(shard, replica, 10, 20, 99))
@@ -257,18 +213,18 @@ func TestFlowControl(t *testing.T) {
 			require.Equal(t, time.Duration(i)*catchUpInterval, h.after)
 		}
 	})
-	alone("an answer of one with which all talk has ended is not handed on", func(t *testing.T, e *engineSide) {
+	withFilters(t, "an answer of one with which all talk has ended is not handed on", func(t *testing.T, e *engineSide) {
 		for replica := uint64(2); replica <= 4; replica++ {
 			e.sends(replicates(1, replica, 10, 20, 99))
 			require.Empty(t, e.hears(confirms(1, replica, 20)))
 		}
-		e.removeReplica(3)
+		e.Disconnected(3)
 		time.Sleep(time.Second)
 		synctest.Wait()
 		require.Len(t, e.heard, 2)
 		require.EqualValues(t, 4, e.heard[1].messages[0].From)
 	})
-	alone("a slow follower is not sent the same again", func(t *testing.T, e *engineSide) {
+	withFilters(t, "a slow follower is not sent the same again", func(t *testing.T, e *engineSide) {
 		m := replicates(1, 2, 10, 20, 99)
 		require.Equal(t, 1, e.sends(m))
 		require.Equal(t, 0, e.sends(m))
@@ -278,11 +234,11 @@ func TestFlowControl(t *testing.T) {
 		require.Equal(t, []raftpb.Message{alive, alive}, e.hears(beats(1, 2, 0), confirms(1, 2, 10)))
 		reads := beats(1, 2, 7)
 		require.Equal(t, []raftpb.Message{reads}, e.hears(reads), "who reads waits for it")
-		time.Sleep(peer.BaseTimeout(0))
+		time.Sleep(e.cfg.ResendTimeout)
 		require.Equal(t, []raftpb.Message{beats(1, 2, 0)}, e.hears(beats(1, 2, 0)), "it may be lost")
 		require.Equal(t, 1, e.sends(m))
 	})
-	alone("a follower that has a part of it is sent the rest", func(t *testing.T, e *engineSide) {
+	withFilters(t, "a follower that has a part of it is sent the rest", func(t *testing.T, e *engineSide) {
 		require.Equal(t, 1, e.sends(replicates(1, 2, 10, 20, 99)))
 		require.Equal(t, []raftpb.Message{confirms(1, 2, 15)}, e.hears(confirms(1, 2, 15)))
 		require.Equal(t, 1, e.sends(replicates(1, 2, 15, 25, 99)))
@@ -294,7 +250,7 @@ func TestFlowControl(t *testing.T) {
 		synctest.Wait()
 		require.Len(t, e.heard, 2)
 	})
-	alone("a refusal of what was sent before does not", func(t *testing.T, e *engineSide) {
+	withFilters(t, "a refusal of what was sent before does not", func(t *testing.T, e *engineSide) {
 		require.Equal(t, 1, e.sends(replicates(1, 2, 10, 20, 99)))
 		late := confirms(1, 2, 98)
 		late.Reject = true
@@ -303,7 +259,7 @@ func TestFlowControl(t *testing.T) {
 		synctest.Wait()
 		require.Len(t, e.heard, 1)
 	})
-	alone("a refusal and another term end it", func(t *testing.T, e *engineSide) {
+	withFilters(t, "a refusal and another term end it", func(t *testing.T, e *engineSide) {
 		for _, end := range []func(m *raftpb.Message){
 			func(m *raftpb.Message) { m.Reject, m.LogIndex = true, 10 },
 			func(m *raftpb.Message) { m.Term = 6 },
@@ -315,7 +271,7 @@ func TestFlowControl(t *testing.T) {
 			require.Equal(t, []raftpb.Message{beats(1, 2, 0)}, e.hears(beats(1, 2, 0)))
 		}
 		require.Empty(t, e.heard)
-		require.False(t, e.active.Load())
+		require.False(t, e.flow.active.Load())
 	})
 }
 

@@ -27,7 +27,8 @@ const (
 // network might, for as long as the scheduling delay explains the silence. A repeated message confirms no read and no
 // entry.
 type heartbeatRepeater struct {
-	r *Replica
+	cfg    *filterConfig
+	inject func(...raftpb.Message)
 
 	mu             sync.Mutex // leaf lock
 	last           map[raftio.NodeInfo]receivedHeartbeat
@@ -38,55 +39,48 @@ type heartbeatRepeater struct {
 }
 
 type receivedHeartbeat struct {
-	batch   raftpb.MessageBatch // the envelope, without its messages
 	message raftpb.Message
 	at      time.Time
 }
 
-// overdueAfter returns the silence after which the replica checks for CPU starvation: the heartbeat interval plus one
-// tick.
-func (h *heartbeatRepeater) overdueAfter() time.Duration {
-	_, heartbeat := ticks(h.r.electionTimeout)
-	return time.Duration(heartbeat+1) * h.r.tick
-}
+// overdueAfter returns the silence after which the replica checks for CPU starvation.
+func (h *heartbeatRepeater) overdueAfter() time.Duration { return h.cfg.HeartbeatInterval + h.cfg.Tick }
 
-// record remembers the heartbeats and heartbeat responses in an incoming batch.
-func (h *heartbeatRepeater) record(batch raftpb.MessageBatch) {
-	messages := batch.Requests
-	batch.Requests = nil
-	for i := range messages {
-		if t := messages[i].Type; t != raftpb.Heartbeat && t != raftpb.HeartbeatResp {
-			continue
-		}
-		m := messages[i]
-		m.Hint, m.HintHigh = 0, 0 // the hints would confirm a read
-		h.mu.Lock()
-		if h.overdue == nil {
-			h.last, h.overdue = make(map[raftio.NodeInfo]receivedHeartbeat), time.AfterFunc(h.overdueAfter(), h.probe)
-		} else {
-			h.overdue.Reset(h.overdueAfter())
-		}
-		h.last[raftio.GetNodeInfo(m.ShardID, m.From)] = receivedHeartbeat{batch, m, time.Now()}
-		h.mu.Unlock()
+// incoming records a heartbeat or heartbeat response.
+func (h *heartbeatRepeater) incoming(m *raftpb.Message) bool {
+	if m.Type != raftpb.Heartbeat && m.Type != raftpb.HeartbeatResp {
+		return true
 	}
+	repeat := *m
+	repeat.Hint, repeat.HintHigh = 0, 0 // the hints would confirm a read
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.overdue == nil {
+		h.overdue = time.AfterFunc(h.overdueAfter(), h.probe)
+	} else {
+		h.overdue.Reset(h.overdueAfter())
+	}
+	h.last[raftio.GetNodeInfo(m.ShardID, m.From)] = receivedHeartbeat{repeat, time.Now()}
+	return true
 }
 
-// hasRecentHeartbeat reports whether a heartbeat or heartbeat response for a shard (Raft group) arrived from a replica
-// within the last election timeout, plus the scheduling delay of two goroutine wakeups.
-func (h *heartbeatRepeater) hasRecentHeartbeat(shard, replica uint64) bool {
-	h.mu.Lock()
-	last, ok := h.last[raftio.GetNodeInfo(shard, replica)]
-	h.mu.Unlock()
-	return ok && time.Since(last.at) < h.r.electionTimeout+h.r.schedulingSlack(2 /* wakeups */)
+// HasRecentHeartbeat reports whether a heartbeat or heartbeat response arrived from a replica within the last election
+// timeout, plus the scheduling delay of two goroutine wakeups.
+func (c *filterChain) HasRecentHeartbeat(shard, replica uint64) bool {
+	c.heartbeats.mu.Lock()
+	last, ok := c.heartbeats.last[raftio.GetNodeInfo(shard, replica)]
+	c.heartbeats.mu.Unlock()
+	return ok && time.Since(last.at) < c.cfg.ElectionTimeout+c.cfg.SchedulingSlack(2 /* wakeups */)
 }
 
 // probe schedules repeats, and measures the current scheduling delay by yielding the CPU. The periodic measurement
-// behind schedulingSlack may predate the starvation.
+// behind SchedulingSlack may predate the starvation.
 func (h *heartbeatRepeater) probe() {
-	if !h.r.beginCall() { // the replica is closed
+	select {
+	case <-h.cfg.Closing:
 		return
+	default:
 	}
-	defer h.r.endCall()
 	h.mu.Lock()
 	start, probing := time.Now(), !h.probeStart.IsZero()
 	if !probing {
@@ -109,28 +103,24 @@ func (h *heartbeatRepeater) scheduleLocked() {
 	if h.scheduledUntil.Before(now) {
 		h.scheduledUntil = now
 	}
-	for h.scheduledUntil.Sub(now) < repeatsScheduledAhead*h.r.tick {
-		h.scheduledUntil = h.scheduledUntil.Add(h.r.tick)
+	for h.scheduledUntil.Sub(now) < repeatsScheduledAhead*h.cfg.Tick {
+		h.scheduledUntil = h.scheduledUntil.Add(h.cfg.Tick)
 		time.AfterFunc(h.scheduledUntil.Sub(now), h.repeat)
 	}
 }
 
 // repeat redelivers the overdue heartbeats whose lateness the scheduling delay explains.
 func (h *heartbeatRepeater) repeat() {
-	for _, last := range h.dueHeartbeats(h.r.schedulingSlack(1 /* wakeup */)) {
-		if _, term := h.r.shard(last.message.ShardID).Leader(); term == last.message.Term {
-			last.batch.Requests = []raftpb.Message{last.message}
-			// Flow control rewrites a heartbeat response that would make the leader resend entries still in flight.
-			if batch := h.r.transport.flowControl.filterIncoming(last.batch); len(batch.Requests) > 0 {
-				h.r.deliver(batch)
-			}
+	for _, m := range h.dueHeartbeats(h.cfg.SchedulingSlack(1 /* wakeup */)) {
+		if _, term := h.cfg.Leader(m.ShardID); term == m.Term {
+			h.inject(m)
 		}
 	}
 }
 
 // dueHeartbeats returns the heartbeats to repeat, and schedules further repeats if there are any. wait is the
 // scheduling delay according to the periodic measurement.
-func (h *heartbeatRepeater) dueHeartbeats(wait time.Duration) (due []receivedHeartbeat) {
+func (h *heartbeatRepeater) dueHeartbeats(wait time.Duration) (due []raftpb.Message) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	probed := h.lastProbeWait
@@ -140,7 +130,7 @@ func (h *heartbeatRepeater) dueHeartbeats(wait time.Duration) (due []receivedHea
 	wait = max(wait, min(probed, maxProbeWait))
 	for _, last := range h.last {
 		if late := time.Since(last.at) - h.overdueAfter(); late > 0 && late < heartbeatWakeups*wait {
-			due = append(due, last)
+			due = append(due, last.message)
 		}
 	}
 	if len(due) > 0 {

@@ -106,6 +106,6 @@ func testReplicaIgnoresUnknownFrames(t *testing.T) {
 	require.True(t, c.running[1].host.LeftGracefully()[2])
 	c.propose(2, "goes on")
 
-	w := &raftTransport{onLeaveNotice: func(uint64, uint64) { t.Error("taken") }}
+	w := &raftTransport{}
 	require.ErrorIs(t, w.receive(2, kindLeaveNotice, make([]byte, 7)), errInvalidMessage)
 }

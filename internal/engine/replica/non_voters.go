@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/lni/dragonboat/v4"
-	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
@@ -27,15 +26,11 @@ func (r *Replica) probeNonVoters() {
 		case <-r.closing:
 			return
 		}
-		batch := raftpb.MessageBatch{DeploymentId: r.transport.deploymentID, BinVer: raftio.TransportBinVersion, Requests: r.nonVoterResponses(round)}
-		// Flow control rewrites a response that would make dragonboat resend entries still in flight.
-		if batch = r.transport.flowControl.filterIncoming(batch); len(batch.Requests) > 0 {
-			r.deliver(batch)
-		}
+		r.transport.filters.Inject(r.nonVoterResponses(round)...)
 	}
 }
 
-// nonVoterResponses returns a synthetic heartbeat response from each known non-voter, for each shard (Raft group) that
+// nonVoterResponses returns a synthetic heartbeat response from each known non-voter, for each shard that
 // this replica leads.
 //
 // For a replica that has not been heard from recently, it returns at most one response per round, rotating through the

@@ -3,7 +3,6 @@ package replica
 import (
 	"cmp"
 	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -14,7 +13,7 @@ import (
 // pre-vote and campaign in the same term. The replica with the lower priority therefore delays the pre-vote grants that
 // it receives, until the other candidate has had time to request votes. See docs/design/engine.md.
 type preVoteTieBreaker struct {
-	deliver func(raftpb.MessageBatch) // passes messages to dragonboat
+	cfg *filterConfig
 
 	mu   sync.Mutex
 	sent map[uint64]map[uint64]*preVote // the last request, by shard and voter
@@ -33,21 +32,13 @@ func outranks(a, b *raftpb.Message) bool {
 	return a.Term == b.Term && cmp.Or(cmp.Compare(a.LogTerm, b.LogTerm), cmp.Compare(a.LogIndex, b.LogIndex), cmp.Compare(b.From, a.From)) > 0
 }
 
-// recordOutgoing records the pre-vote requests in an outgoing batch.
-func (t *preVoteTieBreaker) recordOutgoing(batch raftpb.MessageBatch) {
-	for i := range batch.Requests {
-		if m := &batch.Requests[i]; m.Type == raftpb.RequestPreVote {
-			t.record(m)
-		}
+// outgoing records a pre-vote request.
+func (t *preVoteTieBreaker) outgoing(request *raftpb.Message) bool {
+	if request.Type != raftpb.RequestPreVote {
+		return true
 	}
-}
-
-func (t *preVoteTieBreaker) record(request *raftpb.Message) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.sent == nil {
-		t.sent = make(map[uint64]map[uint64]*preVote)
-	}
 	sent := t.sent[request.ShardID]
 	if sent == nil {
 		sent = make(map[uint64]*preVote)
@@ -55,37 +46,32 @@ func (t *preVoteTieBreaker) record(request *raftpb.Message) {
 	}
 	maps.DeleteFunc(sent, func(_ uint64, p *preVote) bool { return p.request.Term < request.Term }) // so removed voters do not pile up
 	sent[request.To] = &preVote{request: *request, sentAt: time.Now()}
+	return true
 }
 
-// filterIncoming returns batch without the pre-vote grants that must be delayed, and schedules those for later
-// delivery.
-func (t *preVoteTieBreaker) filterIncoming(batch raftpb.MessageBatch) raftpb.MessageBatch {
-	batch.Requests = slices.DeleteFunc(batch.Requests, func(m raftpb.Message) bool {
-		switch {
-		case m.Type == raftpb.RequestPreVote:
-			t.markOutranked(m)
-		case m.Type == raftpb.RequestPreVoteResp && !m.Reject:
-			return t.postpone(batch, m)
-		}
-		return false
-	})
-	return batch
+func (t *preVoteTieBreaker) incoming(m *raftpb.Message) bool {
+	switch {
+	case m.Type == raftpb.RequestPreVote:
+		t.markOutranked(m)
+	case m.Type == raftpb.RequestPreVoteResp && !m.Reject:
+		return !t.postpone(*m)
+	}
+	return true
 }
 
 // markOutranked marks this replica's requests that have a lower priority than another candidate's request.
-func (t *preVoteTieBreaker) markOutranked(other raftpb.Message) {
+func (t *preVoteTieBreaker) markOutranked(other *raftpb.Message) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, own := range t.sent[other.ShardID] {
-		if outranks(&other, &own.request) {
+		if outranks(other, &own.request) {
 			own.outrankedAt = time.Now()
 		}
 	}
 }
 
-// postpone reports whether a grant responds to an outranked request. If so, it delivers the grant later, as the only
-// message of batch.
-func (t *preVoteTieBreaker) postpone(batch raftpb.MessageBatch, grant raftpb.Message) bool {
+// postpone reports whether a grant responds to an outranked request. If so, it delivers the grant later.
+func (t *preVoteTieBreaker) postpone(grant raftpb.Message) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	own := t.sent[grant.ShardID][grant.From]
@@ -95,7 +81,6 @@ func (t *preVoteTieBreaker) postpone(batch raftpb.MessageBatch, grant raftpb.Mes
 	// If the other candidate wins its pre-vote, it requests votes one round trip later. The extra quarter allows for
 	// its disk sync.
 	roundTrip := time.Since(own.sentAt)
-	batch.Requests = []raftpb.Message{grant}
-	time.AfterFunc(time.Until(own.outrankedAt.Add(roundTrip*5/4)), func() { t.deliver(batch) })
+	time.AfterFunc(time.Until(own.outrankedAt.Add(roundTrip*5/4)), func() { t.cfg.Deliver(grant) })
 	return true
 }

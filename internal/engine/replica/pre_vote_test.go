@@ -12,7 +12,6 @@ import (
 
 func TestTieBreaker(t *testing.T) {
 	const self, voter = 3, 5
-	batch := func(m raftpb.Message) raftpb.MessageBatch { return raftpb.MessageBatch{Requests: []raftpb.Message{m}} }
 	request := raftpb.Message{Type: raftpb.RequestPreVote, ShardID: 1, From: self, To: voter, Term: 8, LogTerm: 7, LogIndex: 100}
 	grant := raftpb.Message{Type: raftpb.RequestPreVoteResp, ShardID: 1, From: voter, To: self, Term: 8}
 	rejection := grant
@@ -32,12 +31,13 @@ func TestTieBreaker(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				late := make(chan raftpb.MessageBatch, 1)
-				ties := preVoteTieBreaker{deliver: func(b raftpb.MessageBatch) { late <- b }}
-				passes := func(m raftpb.Message) bool { return len(ties.filterIncoming(batch(m)).Requests) == 1 }
+				e := newEngineSide()
+				late := make(chan []raftpb.Message, 1)
+				e.cfg.Deliver = func(m ...raftpb.Message) { late <- m }
+				passes := func(m raftpb.Message) bool { return len(e.hears(m)) == 1 }
 				c.rival.Type, c.rival.To = raftpb.RequestPreVote, self
 
-				ties.recordOutgoing(batch(request))
+				e.sends(request)
 				time.Sleep(60 * time.Millisecond)
 				assert.True(t, passes(c.rival), "the engine must answer the rival")
 				rivalArrived := time.Now()
@@ -45,11 +45,11 @@ func TestTieBreaker(t *testing.T) {
 				assert.True(t, passes(rejection), "a rejection may carry a newer term")
 				require.Equal(t, c.yields, !passes(grant))
 				if c.yields {
-					assert.Equal(t, batch(grant), <-late)
+					assert.Equal(t, []raftpb.Message{grant}, <-late)
 					assert.Equal(t, 125*time.Millisecond, time.Since(rivalArrived))
 				}
 
-				ties.recordOutgoing(batch(request))
+				e.sends(request)
 				assert.True(t, passes(grant), "the next round is not outranked")
 			})
 		})

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
@@ -133,9 +132,5 @@ func (s *shard) newEntry(cmd []byte) raftpb.Entry {
 // proposeBatch passes entries to dragonboat in one message, as if a follower had forwarded them, so that they are
 // appended and replicated together.
 func (s *shard) proposeBatch(entries []raftpb.Entry) {
-	s.r.deliver(raftpb.MessageBatch{
-		DeploymentId: s.r.transport.deploymentID,
-		BinVer:       raftio.TransportBinVersion,
-		Requests:     []raftpb.Message{{Type: raftpb.Propose, ShardID: s.id, From: s.r.id, To: s.r.id, Entries: entries}},
-	})
+	s.r.deliver(raftpb.Message{Type: raftpb.Propose, ShardID: s.id, From: s.r.id, To: s.r.id, Entries: entries})
 }

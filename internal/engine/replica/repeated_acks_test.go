@@ -11,10 +11,8 @@ import (
 
 func TestOnlyTheAnswerToACommitNoticeIsDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var f ackFilter
-		passes := func(m raftpb.Message) bool {
-			return len(f.filterOutgoing(raftpb.MessageBatch{Requests: []raftpb.Message{m}}).Requests) == 1
-		}
+		e := newEngineSide()
+		passes := func(m raftpb.Message) bool { return e.sends(m) == 1 }
 		ack := func(shard, term, index uint64) raftpb.Message {
 			return raftpb.Message{Type: raftpb.ReplicateResp, ShardID: shard, Term: term, LogIndex: index}
 		}

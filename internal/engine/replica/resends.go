@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"slices"
 	"time"
 
 	"github.com/lni/dragonboat/v4/raftpb"
@@ -11,7 +10,10 @@ import (
 // follower that has not acknowledged everything, dragonboat sends another Replicate, either empty or with all the
 // unacknowledged entries. A congested connection would therefore get even more traffic. Raft treats the drop as message
 // loss, and a later heartbeat response triggers another resend.
-type resendFilter struct{ last map[uint64]sentReplicate } // by shard (Raft group)
+type resendFilter struct {
+	cfg  *filterConfig
+	last map[uint64]sentReplicate // by shard
+}
 
 type sentReplicate struct {
 	term, commit         uint64
@@ -19,29 +21,18 @@ type sentReplicate struct {
 	at                   time.Time
 }
 
-// filterOutgoing returns batch without the resends that follow their original within two round trips.
-func (f *resendFilter) filterOutgoing(batch raftpb.MessageBatch, roundTrip func() time.Duration) raftpb.MessageBatch {
-	if slices.ContainsFunc(batch.Requests, isReplicate) {
-		batch.Requests = slices.DeleteFunc(slices.Clone(batch.Requests), func(m raftpb.Message) bool {
-			return isReplicate(m) && f.isEarlyResend(&m, roundTrip)
-		})
-	}
-	return batch
-}
-
-func isReplicate(m raftpb.Message) bool { return m.Type == raftpb.Replicate }
-
-func (f *resendFilter) isEarlyResend(m *raftpb.Message, roundTrip func() time.Duration) bool {
-	now := time.Now()
-	next := sentReplicate{term: m.Term, commit: m.Commit, prevIndex: m.LogIndex, lastIndex: m.LogIndex + uint64(len(m.Entries)), at: now}
-	if last := f.last[m.ShardID]; next.repeats(last) && now.Sub(last.at) < 2*roundTrip() {
+// outgoing drops a resend that follows its original within two round trips.
+func (f *resendFilter) outgoing(m *raftpb.Message) bool {
+	if m.Type != raftpb.Replicate {
 		return true
 	}
-	if f.last == nil {
-		f.last = make(map[uint64]sentReplicate)
+	now := time.Now()
+	next := sentReplicate{term: m.Term, commit: m.Commit, prevIndex: m.LogIndex, lastIndex: m.LogIndex + uint64(len(m.Entries)), at: now}
+	if last := f.last[m.ShardID]; next.repeats(last) && now.Sub(last.at) < 2*f.cfg.RoundTrip(m.To) {
+		return false
 	}
 	f.last[m.ShardID] = next
-	return false
+	return true
 }
 
 // repeats reports whether s is a resend of last: it starts with the same entries, or it is empty and has the same last

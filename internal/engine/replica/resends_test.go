@@ -11,13 +11,13 @@ import (
 
 func TestResendsWaitForTwoRoundTrips(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var f resendFilter
-		passes := func(m raftpb.Message) bool {
-			batch := raftpb.MessageBatch{Requests: []raftpb.Message{m}}
-			return len(f.filterOutgoing(batch, func() time.Duration { return time.Second }).Requests) == 1
-		}
+		e := newEngineSide()
+		e.cfg.RoundTrip = func(uint64) time.Duration { return time.Second }
+		passes := func(m raftpb.Message) bool { return e.sends(m) == 1 }
 		replicate := func(shard, term, before uint64, entries int, commit uint64) raftpb.Message {
-			return raftpb.Message{Type: raftpb.Replicate, ShardID: shard, Term: term, LogIndex: before, Entries: make([]raftpb.Entry, entries), Commit: commit}
+			m := replicates(shard, 2, before, before+uint64(entries), commit)
+			m.Term = term
+			return m
 		}
 		require.True(t, passes(replicate(1, 1, 7, 2, 7)))
 		require.True(t, passes(replicate(2, 1, 7, 2, 7)), "another group")

@@ -21,15 +21,15 @@ type shard struct {
 	fsm     *fsm
 	session *client.Session
 
-	batcher   proposalBatcher
-	reads     *readQueue
-	transfers leaderTransfers
+	batcher proposalBatcher
+	reads   *readQueue
 
 	leader        atomic.Pointer[leadership]
 	leaderChanged chan struct{} // closed and replaced, under r.mu, when leader changes
 
 	lastLeader     atomic.Pointer[leadership] // the last value of leader that named a replica; nil if none did
 	transferTarget atomic.Uint64              // target of the leadership transfer in progress, or 0
+	lastTransfer   atomic.Pointer[leaderTransfer]
 }
 
 type leadership struct{ replica, term uint64 }
@@ -282,7 +282,7 @@ func (s *shard) InContact() bool {
 	// If dragonboat knows no leader, require a recent heartbeat from the presumed leader. r.inContactWith is not
 	// enough, because it counts messages of any kind. A leader that has stepped down keeps its term and still sends
 	// vote requests.
-	if known, _ := s.Leader(); known == 0 && !r.transport.heartbeatRepeater.hasRecentHeartbeat(s.id, leader) {
+	if known, _ := s.Leader(); known == 0 && !r.transport.filters.HasRecentHeartbeat(s.id, leader) {
 		return false
 	}
 	if leader != r.id {

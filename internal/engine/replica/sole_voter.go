@@ -6,27 +6,12 @@ import (
 	"time"
 
 	"github.com/lni/dragonboat/v4"
-	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
 )
 
 // This file handles the restart of a group's only voter. See "The only voter" in docs/design/engine.md.
-
-// awaitDurable waits until the log has the term and the committed entries of each Replicate message in batch. It
-// reports false if ctx ends first.
-//
-// Dragonboat sends these messages before it writes the log. An only voter has by then elected itself and committed the
-// entries, so a non-voter would apply what a crash can still undo. A leader of several voters never waits here.
-func (t *raftTransport) awaitDurable(ctx context.Context, batch raftpb.MessageBatch) bool {
-	for i := range batch.Requests {
-		if m := &batch.Requests[i]; m.Type == raftpb.Replicate && !t.logStore.AwaitSaved(ctx, m.ShardID, t.self, m.Commit, m.Term) {
-			return false
-		}
-	}
-	return true
-}
 
 // campaignIfSoleVoter saves a restarted replica the election timeout in each group that has no other voter. It repeats
 // TimeoutNow, which dragonboat ignores until it has replayed the log.
@@ -46,8 +31,7 @@ func (r *Replica) campaignIfSoleVoter() {
 			}
 			// The rest of the log may add voters, and a campaign without a pre-vote would depose their leader.
 			if lastChanges[info.ShardID] == info.ConfigChangeIndex {
-				r.deliver(raftpb.MessageBatch{DeploymentId: r.transport.deploymentID, BinVer: raftio.TransportBinVersion,
-					Requests: []raftpb.Message{{Type: raftpb.TimeoutNow, ShardID: info.ShardID, From: r.id, To: r.id}}})
+				r.deliver(raftpb.Message{Type: raftpb.TimeoutNow, ShardID: info.ShardID, From: r.id, To: r.id})
 			}
 		}
 	}

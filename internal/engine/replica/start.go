@@ -159,7 +159,7 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 		Stream:              r.handleStream,
 		Authorized:          r.mayExchangeMessages,
 		OnRejected:          r.handleRejection,
-		OnDisconnect:        r.transport.onDisconnect,
+		OnDisconnect:        r.transport.filters.Disconnected,
 		BeforeHello:         func() error { return r.guard.observe(r.dir.markBootPublished()) }, // records on disk that a peer may learn of this boot
 		Logger:              r.logger,
 		Faults:              cfg.Faults,

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strconv"
 	"sync/atomic"
+	"time"
 
 	"github.com/lni/dragonboat/v4/config"
 	"github.com/lni/dragonboat/v4/raftio"
@@ -18,7 +18,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
 )
 
-// The kinds of frames that replicas exchange, with their payloads. A shard is dragonboat's term for a Raft group.
+// The kinds of frames that replicas exchange, with their payloads.
 const (
 	kindBatch              = peer.FirstApplicationKind     // a raftpb.MessageBatch
 	kindChunk              = peer.FirstApplicationKind + 1 // a raftpb.Chunk of a snapshot
@@ -58,16 +58,16 @@ var (
 // raftTransport implements dragonboat's transport on top of a peer.Transport. It validates and filters Raft messages in
 // both directions. The Replica owns the peer.Transport, so Start and Close do nothing.
 type raftTransport struct {
-	self              uint64
-	shardCount        uint64 // the IDs of the shards run from 1 to shardCount
-	peers             *peer.Transport
-	registry          *registry
-	logger            *slog.Logger
-	shouldLog         func(complaint string) bool // rate-limits a repeated warning
-	flowControl       flowControl
-	heartbeatRepeater heartbeatRepeater // prevents election timeouts under CPU starvation
-	followerProgress  progressTracker
-	preVoteTieBreaker preVoteTieBreaker // makes split votes rare
+	r                *Replica
+	self             uint64
+	shardCount       uint64 // the IDs of the shards run from 1 to shardCount
+	peers            *peer.Transport
+	registry         *registry
+	logger           *slog.Logger
+	shouldLog        func(complaint string) bool // rate-limits a repeated warning
+	filters          *filterChain
+	readThrottle     raftlog.ReadThrottle
+	followerProgress progressTracker
 
 	snapshots       snapshotTransfers
 	rememberedIDs   int             // see Config.RememberedIDs
@@ -80,16 +80,11 @@ type raftTransport struct {
 	// voting and acknowledging.
 	raftDisabled atomic.Bool
 
-	logStore    *raftlog.Store // set before peers.Open lets messages pass
-	onRejection func(*peer.Rejection)
+	logStore *raftlog.Store // set before peers.Open lets messages pass
 
-	handleBatch      raftio.MessageHandler
-	handleChunk      raftio.ChunkHandler
-	onProposal       func(shard uint64, proposal []byte) // must not block or retain proposal
-	onLeaveNotice    func(replica, epoch uint64)         // must not block
-	onLivenessReport func(from uint64, text []byte) error
-	onDelayReport    func(from uint64, text []byte) error
-	onIncomingBatch  func(raftpb.MessageBatch) // sees each incoming batch first; must not retain it; may be nil
+	handleBatch raftio.MessageHandler
+	handleChunk raftio.ChunkHandler
+	onProposal  func(shard uint64, proposal []byte) // must not block or retain proposal
 
 	outgoingLiveness atomic.Pointer[[]byte] // encoded report to send to followers; nil unless leading
 }
@@ -129,14 +124,15 @@ func (t *raftTransport) receive(from uint64, kind peer.Kind, payload []byte) err
 		}
 		if rejection := t.detectLogRollback(batch); rejection != nil {
 			t.raftDisabled.Store(true)
-			t.onRejection(rejection)
+			t.r.handleRejection(rejection)
 			return errRaftDisabled
 		}
 		t.followerProgress.recordResponses(batch)
-		if t.onIncomingBatch != nil {
-			t.onIncomingBatch(batch)
+		// Dragonboat discards any other batch, so no filter may deliver its messages later.
+		if batch.DeploymentId == t.deploymentID && batch.BinVer == raftio.TransportBinVersion {
+			batch.Requests = t.filters.Incoming(batch.Requests)
 		}
-		if batch = t.flowControl.filterIncoming(t.preVoteTieBreaker.filterIncoming(batch)); len(batch.Requests) > 0 {
+		if len(batch.Requests) > 0 {
 			return t.deliverSafely(from, "a batch", func() error { t.handleBatch(batch); return nil })
 		}
 	case kindFirstGroupProposal:
@@ -153,13 +149,13 @@ func (t *raftTransport) receive(from uint64, kind peer.Kind, payload []byte) err
 		if len(payload) < 8 {
 			return errInvalidMessage
 		}
-		t.onLeaveNotice(from, binary.BigEndian.Uint64(payload))
+		t.r.handleLeaveNotice(from, binary.BigEndian.Uint64(payload))
 	case kindLivenessReport:
-		return t.onLivenessReport(from, payload)
+		return t.r.handleLivenessReport(from, payload)
 	case kindDelays:
-		return t.onDelayReport(from, payload)
+		return t.r.handleDelayReport(from, payload)
 	case kindSnapshotNotice:
-		t.snapshotNotices.recordArrival(t.flowControl.electionTimeout)
+		t.snapshotNotices.recordArrival(t.r.electionTimeout)
 	case kindRemoved:
 		return t.handleRemovals(payload)
 	case kindChunk:
@@ -207,9 +203,7 @@ func (t *raftTransport) decodeBatch(from uint64, kind peer.Kind, payload []byte)
 		if kind == kindBatch {
 			return batch.Unmarshal(payload)
 		}
-		// Dragonboat adds a sender to t.registry, and can thus reply to it, only if SourceAddress is set. Any value
-		// will do, since the registry uses only the sender's ID.
-		batch = raftpb.MessageBatch{DeploymentId: t.deploymentID, SourceAddress: "peer", BinVer: raftio.TransportBinVersion}
+		batch = t.newBatch("peer")
 		batch.Requests, err = unmarshalCompact(payload, from, t.self)
 		return err
 	})
@@ -227,6 +221,22 @@ func (t *raftTransport) decodeBatch(from uint64, kind peer.Kind, payload []byte)
 		}
 	}
 	return batch, nil
+}
+
+// newBatch returns a batch that dragonboat accepts. Dragonboat adds the sender to its registry, and can thus reply to
+// it, only if source is set. Any value will do, since the registry uses only the sender's ID.
+func (t *raftTransport) newBatch(source string, messages ...raftpb.Message) raftpb.MessageBatch {
+	return raftpb.MessageBatch{DeploymentId: t.deploymentID, SourceAddress: source, BinVer: raftio.TransportBinVersion, Requests: messages}
+}
+
+// deliver passes delayed or locally generated messages to dragonboat, unless the replica is closed or its Raft traffic
+// is disabled.
+func (r *Replica) deliver(messages ...raftpb.Message) {
+	if r.transport.raftDisabled.Load() || !r.beginCall() {
+		return
+	}
+	defer r.endCall()
+	r.transport.handleBatch(r.transport.newBatch("", messages...))
 }
 
 // ruleCorrectAddressing and ruleNoPanic are requirements for an incoming message. The one that a message violates is
@@ -276,12 +286,9 @@ func (t *raftTransport) GetConnection(ctx context.Context, target string) (rafti
 		transport: t,
 		ctx:       ctx,
 		link:      t.peers.Link(id, t.registry),
+		filter:    t.filters.Outgoing(ctx),
 	}, nil
 }
-
-// isRedundant reports whether m is a follower's report of zero memory use, which the leader assumes anyway. A follower
-// sends such a report twice per election timeout.
-func isRedundant(m raftpb.Message) bool { return m.Type == raftpb.RateLimit && m.Hint == 0 }
 
 // A messageConn sends Raft messages to one peer. It is used by a single dragonboat goroutine.
 type messageConn struct {
@@ -290,8 +297,7 @@ type messageConn struct {
 	link       *peer.Link
 	buf        []byte
 	sentReport *[]byte // the last liveness report sent
-	acks       ackFilter
-	resends    resendFilter
+	filter     filterFunc
 }
 
 func (c *messageConn) Close() { c.link.Close() }
@@ -299,16 +305,9 @@ func (c *messageConn) Close() { c.link.Close() }
 // SendMessageBatch filters, encodes and sends a batch. It silently drops a batch that cannot be sent, since Raft
 // tolerates message loss.
 func (c *messageConn) SendMessageBatch(batch raftpb.MessageBatch) error {
-	if !c.transport.awaitDurable(c.ctx, batch) || c.transport.raftDisabled.Load() {
-		return nil
-	}
-	if slices.ContainsFunc(batch.Requests, isRedundant) {
-		batch.Requests = slices.DeleteFunc(slices.Clone(batch.Requests), isRedundant)
-	}
-	c.transport.preVoteTieBreaker.recordOutgoing(batch)
-	// A lower index hint in a negative AppendEntries response lets the leader find the matching entry sooner.
-	batch = c.resends.filterOutgoing(c.transport.lowerRejectHints(batch), c.link.RoundTrip)
-	if batch = c.acks.filterOutgoing(c.transport.flowControl.filterOutgoing(batch)); len(batch.Requests) == 0 {
+	// Dragonboat does not read the messages again, so the filters may overwrite them. They may also wait for a write that
+	// fails, so raftDisabled is checked after them.
+	if batch.Requests = c.filter(batch.Requests); len(batch.Requests) == 0 || c.transport.raftDisabled.Load() {
 		return nil
 	}
 	kind, encode := kindBatch, batch.MarshalTo
@@ -353,22 +352,29 @@ func parseTarget(target string) (uint64, error) {
 
 // logStore returns the factory of the log store. The store copes with a lack of file descriptors itself, so its file
 // system must not block and retry as retryFS does.
-//
-// Flow control uses the ReadThrottle to hold back the entries for a lagging follower. It registers the index at which
-// dragonboat will next read the log for that follower. The store answers that read with no entries, so dragonboat has
-// none to send.
 func (r *Replica) logStore(cfg Config) raftlog.Factory {
-	return raftlog.Factory{FS: logDisk(cfg), SegmentSize: cfg.SegmentSize, ReadThrottle: &r.transport.flowControl.readThrottle, OnSync: r.onLogSync,
+	return raftlog.Factory{FS: logDisk(cfg), SegmentSize: cfg.SegmentSize, ReadThrottle: &r.transport.readThrottle, OnSync: r.onLogSync,
 		OnOpen: func(s *raftlog.Store) { r.transport.logStore = s }}
 }
 
 func newRaftTransport(r *Replica, cfg *Config) *raftTransport {
-	t := &raftTransport{self: r.id, shardCount: uint64(len(r.shards)), registry: r.registry, logger: r.logger, onProposal: r.handleForwardedProposal, onLeaveNotice: r.handleLeaveNotice, onLivenessReport: r.handleLivenessReport, onRejection: r.handleRejection}
-	t.flowControl.deliver, t.flowControl.electionTimeout = r.deliver, r.electionTimeout
-	t.preVoteTieBreaker.deliver, t.rememberedIDs = r.deliver, cfg.RememberedIDs
-	t.onDelayReport, t.onIncomingBatch = r.handleDelayReport, r.interceptIncoming
-	t.heartbeatRepeater.r = r
+	t := &raftTransport{r: r, self: r.id, shardCount: uint64(len(r.shards)), registry: r.registry, logger: r.logger, rememberedIDs: cfg.RememberedIDs, onProposal: r.handleForwardedProposal}
+	_, heartbeatTicks := ticks(r.electionTimeout)
+	t.filters = newFilterChain(&filterConfig{
+		ElectionTimeout:   r.electionTimeout,
+		HeartbeatInterval: time.Duration(heartbeatTicks) * r.tick,
+		Tick:              r.tick,
+		ResendTimeout:     peer.BaseTimeout(r.electionTimeout),
+		Closing:           r.closing,
+		Deliver:           r.deliver,
+		Leader:            func(shard uint64) (uint64, uint64) { return r.shard(shard).Leader() },
+		RoundTrip:         func(replica uint64) time.Duration { return t.peers.RoundTrip(replica) },
+		SchedulingSlack:   r.schedulingSlack,
+		AwaitSaved: func(ctx context.Context, shard, index, term uint64) bool {
+			return t.logStore.AwaitSaved(ctx, shard, r.id, index, term)
+		},
+		Committed:    func(shard uint64) uint64 { return t.logStore.Committed(shard, r.id) },
+		SkipNextRead: t.readThrottle.SkipNext,
+	})
 	return t
 }
-
-func (t *raftTransport) onDisconnect(replica uint64) { t.flowControl.removeReplica(replica) }

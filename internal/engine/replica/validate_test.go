@@ -143,8 +143,33 @@ func testReplicaForgedFrames(t *testing.T) {
 
 // testTransport is replica 1's, with an engine that takes everything.
 func testTransport() *raftTransport {
-	return &raftTransport{self: 1, shardCount: 1, logger: slog.New(slog.DiscardHandler), shouldLog: func(string) bool { return true },
+	return &raftTransport{self: 1, shardCount: 1, filters: idleFilters(), logger: slog.New(slog.DiscardHandler), shouldLog: func(string) bool { return true },
 		handleBatch: func(raftpb.MessageBatch) {}, handleChunk: func(raftpb.Chunk) bool { return true }}
+}
+
+// idleFilters are those of a closed replica without a leader, which repeat nothing.
+func idleFilters() *filterChain {
+	closed := make(chan struct{})
+	close(closed)
+	return newFilterChain(&filterConfig{Closing: closed, Leader: func(uint64) (_, _ uint64) { return 0, 0 }})
+}
+
+// A repeat would reach dragonboat in a batch that it accepts.
+func TestForeignBatchReachesNoFilter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := testTransport()
+		w.filters = newFilterChain(&filterConfig{ElectionTimeout: time.Second, HeartbeatInterval: time.Second, SchedulingSlack: new(Replica).schedulingSlack})
+		recorded := func(deployment uint64, version uint32) bool {
+			raw, err := (&raftpb.MessageBatch{DeploymentId: deployment, BinVer: version,
+				Requests: []raftpb.Message{{Type: raftpb.Heartbeat, Term: 1, From: 2, To: 1, ShardID: 1}}}).Marshal()
+			require.NoError(t, err)
+			require.NoError(t, w.receive(2, kindBatch, raw))
+			return w.filters.HasRecentHeartbeat(1, 2)
+		}
+		require.False(t, recorded(w.deploymentID+1, raftio.TransportBinVersion))
+		require.False(t, recorded(w.deploymentID, raftio.TransportBinVersion+1))
+		require.True(t, recorded(w.deploymentID, raftio.TransportBinVersion))
+	})
 }
 
 func encode(t testing.TB, m raftpb.Message) []byte {
