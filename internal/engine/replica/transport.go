@@ -14,6 +14,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/dragonboat/v4/raftpb"
 
+	"github.com/quorumlock/quorumlock/internal/engine/filter"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
 )
@@ -65,7 +66,7 @@ type raftTransport struct {
 	registry         *registry
 	logger           *slog.Logger
 	shouldLog        func(complaint string) bool // rate-limits a repeated warning
-	filters          *filterChain
+	filters          *filter.Chain
 	readThrottle     raftlog.ReadThrottle
 	followerProgress progressTracker
 
@@ -297,7 +298,7 @@ type messageConn struct {
 	link       *peer.Link
 	buf        []byte
 	sentReport *[]byte // the last liveness report sent
-	filter     filterFunc
+	filter     filter.Func
 }
 
 func (c *messageConn) Close() { c.link.Close() }
@@ -360,7 +361,7 @@ func (r *Replica) logStore(cfg Config) raftlog.Factory {
 func newRaftTransport(r *Replica, cfg *Config) *raftTransport {
 	t := &raftTransport{r: r, self: r.id, shardCount: uint64(len(r.shards)), registry: r.registry, logger: r.logger, rememberedIDs: cfg.RememberedIDs, onProposal: r.handleForwardedProposal}
 	_, heartbeatTicks := ticks(r.electionTimeout)
-	t.filters = newFilterChain(&filterConfig{
+	t.filters = filter.New(&filter.Config{
 		ElectionTimeout:   r.electionTimeout,
 		HeartbeatInterval: time.Duration(heartbeatTicks) * r.tick,
 		Tick:              r.tick,

@@ -17,6 +17,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/engine/filter"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
 )
@@ -148,17 +149,17 @@ func testTransport() *raftTransport {
 }
 
 // idleFilters are those of a closed replica without a leader, which repeat nothing.
-func idleFilters() *filterChain {
+func idleFilters() *filter.Chain {
 	closed := make(chan struct{})
 	close(closed)
-	return newFilterChain(&filterConfig{Closing: closed, Leader: func(uint64) (_, _ uint64) { return 0, 0 }})
+	return filter.New(&filter.Config{Closing: closed, Leader: func(uint64) (_, _ uint64) { return 0, 0 }})
 }
 
 // A repeat would reach dragonboat in a batch that it accepts.
 func TestForeignBatchReachesNoFilter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := testTransport()
-		w.filters = newFilterChain(&filterConfig{ElectionTimeout: time.Second, HeartbeatInterval: time.Second, SchedulingSlack: new(Replica).schedulingSlack})
+		w.filters = filter.New(&filter.Config{ElectionTimeout: time.Second, HeartbeatInterval: time.Second, SchedulingSlack: new(Replica).schedulingSlack})
 		recorded := func(deployment uint64, version uint32) bool {
 			raw, err := (&raftpb.MessageBatch{DeploymentId: deployment, BinVer: version,
 				Requests: []raftpb.Message{{Type: raftpb.Heartbeat, Term: 1, From: 2, To: 1, ShardID: 1}}}).Marshal()

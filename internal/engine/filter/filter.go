@@ -1,4 +1,4 @@
-package replica
+package filter
 
 import (
 	"context"
@@ -11,8 +11,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// filterConfig is what the filters know of their replica. All fields are required.
-type filterConfig struct {
+// Config is what the filters know of their replica. All fields are required.
+type Config struct {
 	ElectionTimeout, HeartbeatInterval, Tick time.Duration
 
 	ResendTimeout time.Duration   // the initial wait for the response to a catch-up batch
@@ -29,9 +29,9 @@ type filterConfig struct {
 	SkipNextRead func(shard, follower, index uint64)
 }
 
-// A filterChain holds the filters of one replica. It is safe for concurrent use.
-type filterChain struct {
-	cfg        *filterConfig
+// A Chain holds the filters of one replica. It is safe for concurrent use.
+type Chain struct {
+	cfg        *Config
 	heartbeats heartbeatRepeater
 	takeovers  takeovers
 	ties       preVoteTieBreaker
@@ -39,11 +39,11 @@ type filterChain struct {
 	filters    []filter // for incoming messages
 }
 
-// A filterFunc returns the messages of a batch that pass. It overwrites its argument, and does not retain it.
-type filterFunc func([]raftpb.Message) []raftpb.Message
+// A Func returns the messages of a batch that pass. It overwrites its argument, and does not retain it.
+type Func func([]raftpb.Message) []raftpb.Message
 
 // A filter corrects the messages of one direction, or of both.
-type filter struct{ incoming, outgoing filterFunc }
+type filter struct{ incoming, outgoing Func }
 
 // list returns the filters in the order in which both directions pass them. The two that it creates belong to one
 // connection, and so need no mutex. The order matters in three places:
@@ -51,7 +51,7 @@ type filter struct{ incoming, outgoing filterFunc }
 //   - awaitDurable is first because it blocks, and later filters record when a message leaves.
 //   - Heartbeat responses are recorded before flow control rewrites them.
 //   - Resends are dropped before flow control sees them, or it would await the response to a batch that never left.
-func (c *filterChain) list(ctx context.Context) []filter {
+func (c *Chain) list(ctx context.Context) []filter {
 	resends := resendFilter{c.cfg, make(map[uint64]sentReplicate)}
 	acks := make(ackFilter)
 	return []filter{
@@ -67,9 +67,9 @@ func (c *filterChain) list(ctx context.Context) []filter {
 	}
 }
 
-// newFilterChain returns the filters for a replica.
-func newFilterChain(cfg *filterConfig) *filterChain {
-	c := &filterChain{cfg: cfg}
+// New returns the filters for a replica.
+func New(cfg *Config) *Chain {
+	c := &Chain{cfg: cfg}
 	c.heartbeats = heartbeatRepeater{cfg: cfg, inject: c.Inject, last: make(map[raftio.NodeInfo]receivedHeartbeat)}
 	c.takeovers = takeovers{cfg: cfg, accepted: make(map[uint64]takeover)}
 	c.ties = preVoteTieBreaker{cfg: cfg, sent: make(map[uint64]map[uint64]*preVote)}
@@ -78,8 +78,8 @@ func newFilterChain(cfg *filterConfig) *filterChain {
 	return c
 }
 
-// Incoming is the filterFunc for the messages of all peers. The caller must have validated them.
-func (c *filterChain) Incoming(messages []raftpb.Message) []raftpb.Message {
+// Incoming is the Func for the messages of all peers. The caller must have validated them.
+func (c *Chain) Incoming(messages []raftpb.Message) []raftpb.Message {
 	for _, f := range c.filters {
 		if f.incoming != nil {
 			messages = f.incoming(messages)
@@ -88,8 +88,8 @@ func (c *filterChain) Incoming(messages []raftpb.Message) []raftpb.Message {
 	return messages
 }
 
-// Outgoing returns the filterFunc for one connection, which only one goroutine may call. It blocks at most until ctx ends.
-func (c *filterChain) Outgoing(ctx context.Context) filterFunc {
+// Outgoing returns the Func for one connection, which only one goroutine may call. It blocks at most until ctx ends.
+func (c *Chain) Outgoing(ctx context.Context) Func {
 	filters := slices.DeleteFunc(c.list(ctx), func(f filter) bool { return f.outgoing == nil })
 	return func(messages []raftpb.Message) []raftpb.Message {
 		for _, f := range filters {
@@ -101,14 +101,14 @@ func (c *filterChain) Outgoing(ctx context.Context) filterFunc {
 
 // Inject delivers repeated or synthetic heartbeats and heartbeat responses. They are no sign of life, so they pass only
 // flow control, which keeps them from causing a resend.
-func (c *filterChain) Inject(messages ...raftpb.Message) {
+func (c *Chain) Inject(messages ...raftpb.Message) {
 	if messages = c.flow.incoming(messages); len(messages) > 0 {
 		c.cfg.Deliver(messages...)
 	}
 }
 
-// each makes a filterFunc of a function that may change one message, and reports whether it passes.
-func each(pass func(*raftpb.Message) bool) filterFunc {
+// each makes a Func of a function that may change one message, and reports whether it passes.
+func each(pass func(*raftpb.Message) bool) Func {
 	return func(messages []raftpb.Message) []raftpb.Message { return keep(messages, pass) }
 }
 

@@ -1,4 +1,4 @@
-package replica
+package filter
 
 import (
 	"runtime"
@@ -27,7 +27,7 @@ const (
 // network might, for as long as the scheduling delay explains the silence. A repeated message confirms no read and no
 // entry.
 type heartbeatRepeater struct {
-	cfg    *filterConfig
+	cfg    *Config
 	inject func(...raftpb.Message)
 
 	mu             sync.Mutex // leaf lock
@@ -66,7 +66,7 @@ func (h *heartbeatRepeater) incoming(m *raftpb.Message) bool {
 
 // HasRecentHeartbeat reports whether a heartbeat or heartbeat response arrived from a replica within the last election
 // timeout, plus the scheduling delay of two goroutine wakeups.
-func (c *filterChain) HasRecentHeartbeat(shard, replica uint64) bool {
+func (c *Chain) HasRecentHeartbeat(shard, replica uint64) bool {
 	c.heartbeats.mu.Lock()
 	last, ok := c.heartbeats.last[raftio.GetNodeInfo(shard, replica)]
 	c.heartbeats.mu.Unlock()

@@ -1,4 +1,4 @@
-package replica
+package filter
 
 import (
 	"cmp"
@@ -13,7 +13,7 @@ import (
 // pre-vote and campaign in the same term. The replica with the lower priority therefore delays the pre-vote grants that
 // it receives, until the other candidate has had time to request votes. See docs/design/engine.md.
 type preVoteTieBreaker struct {
-	cfg *filterConfig
+	cfg *Config
 
 	mu   sync.Mutex
 	sent map[uint64]map[uint64]*preVote // the last request, by shard and voter

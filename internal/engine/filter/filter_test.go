@@ -1,4 +1,4 @@
-package replica
+package filter
 
 import (
 	"context"
@@ -14,8 +14,8 @@ import (
 
 // engineSide is the filters of a replica whose leader is replica 1 in term 5, and what they tell dragonboat.
 type engineSide struct {
-	*filterChain
-	outgoing filterFunc
+	*Chain
+	outgoing Func
 
 	mu      sync.Mutex
 	heard   []hearing
@@ -29,7 +29,7 @@ type hearing struct {
 
 func newEngineSide() *engineSide {
 	e, began := new(engineSide), time.Now()
-	e.filterChain = newFilterChain(&filterConfig{
+	e.Chain = New(&Config{
 		ElectionTimeout: time.Second, HeartbeatInterval: 200 * time.Millisecond, Tick: 100 * time.Millisecond, ResendTimeout: time.Second,
 		Leader:          func(uint64) (_, _ uint64) { return 1, 5 },
 		RoundTrip:       func(uint64) time.Duration { return 0 },

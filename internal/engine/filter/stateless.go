@@ -1,4 +1,4 @@
-package replica
+package filter
 
 import (
 	"context"
@@ -11,7 +11,7 @@ import (
 //
 // Dragonboat sends these messages before it writes the log. An only voter has by then elected itself and committed the
 // entries, so a non-voter would apply what a crash can still undo. A leader of several voters never waits here.
-func (c *filterChain) awaitDurable(ctx context.Context) filterFunc {
+func (c *Chain) awaitDurable(ctx context.Context) Func {
 	return func(messages []raftpb.Message) []raftpb.Message {
 		for i := range messages {
 			if m := &messages[i]; m.Type == raftpb.Replicate && !c.cfg.AwaitSaved(ctx, m.ShardID, m.Commit, m.Term) {
@@ -29,7 +29,7 @@ func dropEmptyRateLimit(m *raftpb.Message) bool { return m.Type != raftpb.RateLi
 // lowerRejectHint makes a leader whose entries conflict with this replica's probe next at the commit index, where all
 // logs agree. Dragonboat hints at the last index, so the leader would step back one entry per round trip, and send its
 // whole tail each time. A hint never affects which entries the leader counts as replicated.
-func (c *filterChain) lowerRejectHint(m *raftpb.Message) bool {
+func (c *Chain) lowerRejectHint(m *raftpb.Message) bool {
 	if m.Type == raftpb.ReplicateResp && m.Reject && m.Hint >= m.LogIndex { // a lower hint means a gap, not a conflict
 		m.Hint = min(m.Hint, c.cfg.Committed(m.ShardID))
 	}

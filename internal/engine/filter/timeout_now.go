@@ -1,4 +1,4 @@
-package replica
+package filter
 
 import (
 	"maps"
@@ -13,7 +13,7 @@ import (
 // commit index arrives in the same batch. The leader accepts no proposals during a transfer, so this replica soon
 // applies all entries, and a repeat then succeeds.
 type takeovers struct {
-	cfg *filterConfig
+	cfg *Config
 
 	mu        sync.Mutex
 	accepted  map[uint64]takeover // the last one, by shard
@@ -60,7 +60,7 @@ func (t *takeovers) repeat(m raftpb.Message, receivedAt time.Time) {
 
 // DeclineLeadership turns every later TimeoutNow into a no-op. It reports whether an earlier one may still make this
 // replica a leader.
-func (c *filterChain) DeclineLeadership() (takingOver bool) {
+func (c *Chain) DeclineLeadership() (takingOver bool) {
 	t := &c.takeovers
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -1,4 +1,4 @@
-package replica
+package filter
 
 import (
 	"time"
@@ -11,7 +11,7 @@ import (
 // unacknowledged entries. A congested connection would therefore get even more traffic. Raft treats the drop as message
 // loss, and a later heartbeat response triggers another resend.
 type resendFilter struct {
-	cfg  *filterConfig
+	cfg  *Config
 	last map[uint64]sentReplicate // by shard
 }
 

@@ -1,4 +1,4 @@
-package replica
+package filter
 
 import (
 	"maps"
@@ -27,7 +27,7 @@ const catchUpInterval = 5 * time.Millisecond
 // A catch-up batch is a Replicate message whose last entry is below the commit index that it carries. Its
 // acknowledgment covers only committed entries, so delaying it blocks no proposal.
 type flowControl struct {
-	cfg *filterConfig
+	cfg *Config
 
 	active       atomic.Bool // tracked is not empty; while false, incoming messages need not lock mu
 	mu           sync.Mutex
@@ -115,7 +115,7 @@ func (f *flowControl) forgetLocked(m *raftpb.Message) {
 
 // Disconnected forgets the catch-up batches of a replica. This cancels its scheduled acknowledgments,
 // because the next process with that replica ID may have a different data directory.
-func (c *filterChain) Disconnected(replica uint64) {
+func (c *Chain) Disconnected(replica uint64) {
 	f := &c.flow
 	f.mu.Lock()
 	defer f.mu.Unlock()
