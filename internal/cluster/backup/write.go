@@ -87,7 +87,7 @@ func WriteStopped(s *replica.Stopped, w io.Writer) error {
 	out := wire.NewBackupWriter(w, wire.BackupHead{Cluster: s.Cluster(), At: time.Now().UnixMilli(), Groups: s.Groups()})
 	for i := range s.Groups() {
 		m := machine.New(wire.Version)
-		index, term, err := s.Replay(i, m)
+		index, term, err := s.Replay(i, m, replica.PayloadOf)
 		if err != nil {
 			return err
 		}

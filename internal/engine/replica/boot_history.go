@@ -3,27 +3,20 @@ package replica
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-// bootHistoryName is the file that holds the boot history, where a boot is one run of the replica's process. It is
-// separate from the manifest, which names the directory's replica and its latest boot. Older releases verify a
-// checksum over all fields of the manifest, and must be able to read it during an upgrade.
+// bootHistoryName is separate from the manifest, whose fields older releases verify by a checksum during an upgrade.
 const bootHistoryName = "lives.json"
 
 const bootHistoryFormat = 1
 
-// A bootHistoryFile lists the boots of a data directory, each with its epoch (sequence number) and incarnation (random
-// ID). A boot is "published" once a peer may know of it. Peers compare boot histories to detect a directory that was
-// copied or rolled back. The file is written before the manifest records a new boot.
-//
-// The file's name and JSON keys use older terms, which are kept for compatibility.
+// A bootHistoryFile lists the boots of a directory. Peers compare these lists to detect a directory that was copied or
+// rolled back. The file is written before the manifest records a new boot.
 type bootHistoryFile struct {
 	Format       int         `json:"format"`
 	Boots        []peer.Boot `json:"starts"`           // oldest first
@@ -50,7 +43,7 @@ func (d *directory) recordBoot() error {
 			return err
 		}
 	}
-	// On the first boot the history is left to markBootPublished, since a directory without a manifest must be
+	// On the first boot the history is left to MarkBootPublished, since a directory without a manifest must be
 	// empty.
 	if d.identity.Epoch > 0 {
 		if err := d.writeBootHistory(false /* published */); err != nil {
@@ -66,13 +59,10 @@ func (d *directory) readBootHistory() (peer.BootHistory, error) {
 	if d.identity.Epoch == 0 {
 		return peer.BootHistory{}, nil
 	}
-	current := peer.Boot{Epoch: d.identity.Epoch, Incarnation: d.identity.Incarnation}
-	raw, err := os.ReadFile(d.file(bootHistoryName))
-	if errors.Is(err, fs.ErrNotExist) {
-		return peer.LegacyHistory(current), nil
-	}
-	if err != nil {
-		return peer.BootHistory{}, fmt.Errorf("%w: %w", ErrDirectory, err)
+	current := d.identity.boot()
+	raw, found, err := readOptional(d.file(bootHistoryName))
+	if !found {
+		return peer.LegacyHistory(current), err
 	}
 	f, err := decodeBootHistory(raw)
 	if err != nil {
@@ -95,9 +85,9 @@ func (d *directory) readBootHistory() (peer.BootHistory, error) {
 	return peer.BootHistory{Boots: f.Boots, CompleteFrom: f.CompleteFrom, Legacy: f.Legacy}, nil
 }
 
-// markBootPublished durably records that peers may know of this boot. It must be called before any peer can learn of
+// MarkBootPublished durably records that peers may know of this boot. It must be called before any peer can learn of
 // it.
-func (d *directory) markBootPublished() error {
+func (d *directory) MarkBootPublished() error {
 	d.bootHistoryMu.Lock()
 	defer d.bootHistoryMu.Unlock()
 	if d.bootPublished {
@@ -134,11 +124,7 @@ func decodeBootHistory(raw []byte) (bootHistoryFile, error) {
 const logStampName = "START"
 
 func (d *directory) writeLogStamp(boot peer.Boot) error {
-	err := peer.ReplaceFile(filepath.Join(d.file(dragonboatDirName), logStampName), fmt.Appendln(nil, boot.Epoch, boot.Incarnation))
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrDirectory, err)
-	}
-	return nil
+	return dirError(peer.ReplaceFile(filepath.Join(d.EngineDir(), logStampName), fmt.Appendln(nil, boot.Epoch, boot.Incarnation)))
 }
 
 // checkLogStamp returns ErrWiped, which covers any loss of acknowledged state, if the log is older than the rest of the
@@ -147,45 +133,36 @@ func (d *directory) checkLogStamp(current peer.Boot) error {
 	if d.identity.State == stateBootstrapping {
 		return nil // nothing has been acknowledged, and the log will be recreated
 	}
-	name := filepath.Join(d.file(dragonboatDirName), logStampName)
-	raw, err := os.ReadFile(name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil // an older release wrote no such file, or the whole log is missing, which is reported elsewhere
-	}
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrDirectory, err)
+	name := filepath.Join(d.EngineDir(), logStampName)
+	raw, found, err := readOptional(name)
+	if !found {
+		return err // an older release wrote no such file, or the whole log is missing, which is reported elsewhere
 	}
 	var stamp peer.Boot
 	if _, err := fmt.Sscanln(string(raw), &stamp.Epoch, &stamp.Incarnation); err != nil || !strings.HasSuffix(string(raw), "\n") {
-		return fmt.Errorf("%w: %s is damaged. If nothing in %s was restored from a copy, delete that file", ErrDirectory, name, d.file(dragonboatDirName))
+		return fmt.Errorf("%w: %s is damaged. If nothing in %s was restored from a copy, delete that file", ErrDirectory, name, d.EngineDir())
 	}
 	if stamp.Epoch > current.Epoch || stamp == current {
 		return nil
 	}
 	return fmt.Errorf("%w: %s was written at boot %d, but the rest of %s at boot %d: the log was restored from an older copy, and lacks what this replica "+
 		"has acknowledged since. Restore the latest log, or retire replica id %d permanently and replace it with a new id (ReplaceReplica)",
-		ErrWiped, d.file(dragonboatDirName), stamp.Epoch, d.path, current.Epoch, d.identity.Replica)
+		ErrWiped, d.EngineDir(), stamp.Epoch, d.path, current.Epoch, d.identity.Replica)
 }
 
-// recordRejection writes a note that a peer rejected the directory as wiped or rolled back. The next boot then fails
+// RecordRejection writes a note that a peer rejected the directory as wiped or rolled back. The next boot then fails
 // immediately, even if no such peer is reachable. Safety does not depend on the note, since peers would reject the next
 // boot too.
-func (d *directory) recordRejection(why error) error {
-	if err := peer.ReplaceFile(d.file(rejectionName), []byte(why.Error()+"\n")); err != nil {
-		return fmt.Errorf("%w: %w", ErrDirectory, err)
-	}
-	return nil
+func (d *directory) RecordRejection(why error) error {
+	return dirError(peer.ReplaceFile(d.file(rejectionName), []byte(why.Error()+"\n")))
 }
 
-// checkNotRejectedByPeers returns an error if an earlier boot left a note with recordRejection.
+// checkNotRejectedByPeers returns an error if an earlier boot left a note with RecordRejection.
 func (d *directory) checkNotRejectedByPeers() error {
 	name := d.file(rejectionName)
-	why, err := os.ReadFile(name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrDirectory, err)
+	why, found, err := readOptional(name)
+	if !found {
+		return err
 	}
 	return fmt.Errorf("%w: at an earlier boot: %s. If that peer was contacted only because of a wrong address, correct the address and delete %s",
 		ErrWiped, strings.TrimPrefix(strings.TrimSpace(string(why)), ErrWiped.Error()+": "), name)

@@ -73,7 +73,7 @@ func (b *bootstrap) recordRejection(rejection *peer.Rejection) {
 
 // otherInitialMembers returns the initial members other than this replica, except those that were removed.
 func (r *Replica) otherInitialMembers() (others []uint64) {
-	for _, id := range sortedIDs(r.dir.identity.InitialMembers) {
+	for _, id := range r.self.Members {
 		if id != r.id && !r.registry.store.Removed(id) {
 			others = append(others, id)
 		}
@@ -202,10 +202,7 @@ func (r *Replica) awaitParticipation() {
 
 // startParticipating durably marks the directory as bootstrapped, and then lets Raft messages pass.
 func (r *Replica) startParticipating() error {
-	if err := r.dir.markBootstrapped(); err != nil {
-		return err
-	}
-	if err := r.dir.markReplicaIDUsed(); err != nil {
+	if err := r.dir.MarkBootstrapped(); err != nil {
 		return err
 	}
 	r.mu.Lock()

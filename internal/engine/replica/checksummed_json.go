@@ -69,10 +69,7 @@ func writeChecksummed(path string, f checksummedFile, layout jsonLayout) error {
 	if err == nil {
 		err = peer.ReplaceFile(path, raw)
 	}
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrDirectory, err)
-	}
-	return nil
+	return dirError(err)
 }
 
 func checksum(raw []byte) string {

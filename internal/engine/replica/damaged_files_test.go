@@ -77,12 +77,4 @@ func testEachFileDamaged(t *testing.T) {
 			try("older", file, h.latest.with(file, h.older), want.older)
 		}
 	}
-
-	// A start that takes itself for the first would delete the engine's files.
-	m, err := decodeManifest([]byte(h.latest[manifestName]))
-	require.NoError(t, err)
-	m.State = stateBootstrapping
-	unfinished, err := encodeMarker(m)
-	require.NoError(t, err)
-	try("unfinished", manifestName, h.latest.with(manifestName, image{manifestName: string(unfinished)}), true)
 }

@@ -282,8 +282,8 @@ func TestDirectoryIsFreeWhileAProcessStarts(t *testing.T) {
 	inherited, err := unix.Dup(int(d.lock.Fd()))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, unix.Close(inherited)) }()
-	d.release()
+	d.Release()
 	d, err = openDirectory(o)
 	require.NoError(t, err)
-	d.release()
+	d.Release()
 }

@@ -27,9 +27,21 @@ const (
 // hostname is replaced in tests.
 var hostname = os.Hostname
 
-// A directory is a replica's data directory, locked for exclusive use by this process. A boot is one run of a replica
-// in the directory. With Options.Peers, an empty directory obtains its replica ID from the peers, which is called
-// discovery.
+// A dirConfig describes the replica that is to use a directory. Its fields are those of replica.Config.
+type dirConfig struct {
+	Deployment         raft.Deployment
+	Dir, Cluster, Host string
+	ReplicaID          uint64
+	DiskID             peer.DiskID
+	Members            map[uint64]string
+	Join               bool
+	Groups             int
+
+	Restore, BackupChecksum string
+	RestoreErr              error
+}
+
+// A directory is a replica's data directory, locked for exclusive use by this process.
 type directory struct {
 	path     string // absolute, with symbolic links resolved
 	lock     *os.File
@@ -55,21 +67,26 @@ var openDirs = struct {
 var syncDir = peer.SyncDir
 
 // openDirectory locks cfg.Dir and verifies that it belongs to the configured replica. It writes only the lock file.
-func openDirectory(cfg Config) (*directory, error) {
+func openDirectory(cfg dirConfig) (*directory, error) {
 	if err := checkFirstStartOptions(cfg); err != nil {
 		return nil, err
 	}
 	return acquireDirectory(cfg, (*directory).loadIdentity)
 }
 
+// openUnused locks cfg.Dir, which must be empty or hold only the files of a first start that exchanged no message.
+func openUnused(cfg dirConfig) (*directory, error) {
+	return acquireDirectory(cfg, (*directory).checkUnused)
+}
+
 // acquireDirectory creates and locks cfg.Dir. It releases the lock again if check rejects the contents.
-func acquireDirectory(cfg Config, check func(*directory, Config) error) (*directory, error) {
+func acquireDirectory(cfg dirConfig, check func(*directory, dirConfig) error) (*directory, error) {
 	if err := peer.MakeDir(cfg.Dir, syncDir); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
+		return nil, dirError(err)
 	}
 	path, err := resolvePath(cfg.Dir)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
+		return nil, dirError(err)
 	}
 	openDirs.Lock()
 	defer openDirs.Unlock()
@@ -93,11 +110,8 @@ func acquireDirectory(cfg Config, check func(*directory, Config) error) (*direct
 }
 
 // checkFirstStartOptions rejects a first start with neither Members nor Join, before anything is created.
-func checkFirstStartOptions(cfg Config) error {
-	if len(cfg.Members) > 0 || cfg.Join {
-		return nil
-	}
-	if _, err := os.Stat(filepath.Join(cfg.Dir, manifestName)); !errors.Is(err, fs.ErrNotExist) {
+func checkFirstStartOptions(cfg dirConfig) error {
+	if len(cfg.Members) > 0 || cfg.Join || Exists(cfg.Dir) {
 		return nil
 	}
 	if entries, err := os.ReadDir(cfg.Dir); err == nil && len(dataFileNames(entries)) > 0 {
@@ -118,7 +132,7 @@ func lockDirectory(path string, flag int) (*os.File, error) {
 	name := filepath.Join(path, lockName)
 	f, err := os.OpenFile(name, flag, 0o644)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
+		return nil, dirError(err)
 	}
 	ok, err := lockFile(f)
 	if err != nil {
@@ -158,8 +172,8 @@ func (l *DirLock) Held() bool { return isFileAt(l.file, l.file.Name()) }
 // Unlock releases the lock.
 func (l *DirLock) Unlock() { unlockFile(l.file) }
 
-// release unlocks the directory. It is idempotent.
-func (d *directory) release() {
+// Release unlocks the directory. It is idempotent.
+func (d *directory) Release() {
 	openDirs.Lock()
 	defer openDirs.Unlock()
 	if d.lock != nil {
@@ -206,10 +220,8 @@ func dataFileNames(entries []fs.DirEntry) []string {
 	return names
 }
 
-// recordBootAndOpenStore durably records a new boot of the replica and opens the peer store. Afterward the manifest
-// holds the boot's epoch (sequence number) and incarnation (random ID), and the disk ID (the directory's random
-// identifier).
-func (d *directory) recordBootAndOpenStore() (*peer.Store, error) {
+// Boot durably records a new boot of the replica, and opens the peer store.
+func (d *directory) Boot() (*peer.Store, error) {
 	if err := d.checkStaleBootstrapState(); err != nil {
 		return nil, err
 	}
@@ -225,58 +237,69 @@ func (d *directory) recordBootAndOpenStore() (*peer.Store, error) {
 		return nil, d.damageError(err)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
+		return nil, dirError(err)
 	}
-	if d.identity.State == stateBootstrapping {
-		// Delete the leftovers of an interrupted first start, which never exchanged a message.
-		if err := errors.Join(os.RemoveAll(d.file(dragonboatDirName)), peer.MakeDir(d.file(dragonboatDirName), syncDir)); err != nil {
-			return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
-		}
-		// Record beside the new Raft log which boot uses it, so that a later start can detect a rolled-back log.
-		if err := d.writeLogStamp(peer.Boot{Epoch: d.identity.Epoch, Incarnation: d.identity.Incarnation}); err != nil {
-			return nil, err
-		}
+	if d.identity.State == stateBootstrapped {
+		return store, nil
 	}
-	return store, nil
+	// Delete the leftovers of an interrupted first start, which never exchanged a message.
+	if err := errors.Join(os.RemoveAll(d.EngineDir()), peer.MakeDir(d.EngineDir(), syncDir)); err != nil {
+		return nil, dirError(err)
+	}
+	if err := d.writeLogStamp(d.identity.boot()); err != nil {
+		return nil, err
+	}
+	return store, d.recordInitialDiskIDs(store)
 }
 
 // checkStaleBootstrapState returns an error if the manifest shows an unfinished first start although a snapshot
-// exists. recordBootAndOpenStore would delete that snapshot along with the log.
+// exists. Boot would delete that snapshot along with the log.
 func (d *directory) checkStaleBootstrapState() error {
 	if d.identity.State != stateBootstrapping {
 		return nil
 	}
-	snapshot, err := anySnapshot(d.file(dragonboatDirName))
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrDirectory, err)
+	snapshot, err := anySnapshot(d.EngineDir())
+	if snapshot == "" {
+		return dirError(err)
 	}
-	if snapshot != "" {
-		return d.damageError(fmt.Errorf("%s says that the first start never finished, but snapshot %s exists: %[1]s was restored from an older copy", d.file(manifestName), snapshot))
-	}
-	return nil
+	return d.damageError(fmt.Errorf("%s says that the first start never finished, but snapshot %s exists: %[1]s was restored from an older copy", d.file(manifestName), snapshot))
 }
 
-// markBootstrapped durably records that dragonboat's files are initialized. Afterward the replica may exchange
+// MarkBootstrapped durably records that dragonboat's files are initialized. Afterward the replica may exchange
 // messages, and those files must never be discarded.
-func (d *directory) markBootstrapped() error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.identity.State == stateBootstrapped {
+func (d *directory) MarkBootstrapped() error {
+	if d.identity.State != stateBootstrapped {
+		if err := d.update(func(m *manifestFile) { m.State = stateBootstrapped }); err != nil {
+			return err
+		}
+	}
+	state := d.discoveryStateIfCurrent()
+	if state.Replica == 0 || state.ReplicaIDUsed {
 		return nil
 	}
-	d.identity.State = stateBootstrapped
-	return d.save()
+	state.ReplicaIDUsed = true
+	return d.SetDiscovery(state)
 }
 
-// markRemoved durably records that the replica was removed from its cluster.
-func (d *directory) markRemoved() error {
+// MarkRemoved durably records that the replica was removed from its cluster.
+func (d *directory) MarkRemoved() error { return d.update(func(m *manifestFile) { m.Removed = true }) }
+
+func (d *directory) update(change func(*manifestFile)) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.identity.Removed = true
+	change(&d.identity)
 	return d.save()
 }
 
-func (d *directory) removedError() error {
+// AwaitWrites blocks while the manifest or the boot history is being written.
+func (d *directory) AwaitWrites() {
+	d.Discovery() // takes d.mu
+	d.bootHistoryMu.Lock()
+	defer d.bootHistoryMu.Unlock()
+}
+
+// RemovedError returns the error, with repair instructions, for a replica that was removed.
+func (d *directory) RemovedError() error {
 	if d.deployment == raft.WithPeers {
 		return fmt.Errorf("%w: replica %d was removed from cluster %q. To rejoin under a new id, empty %s and restart",
 			raft.ErrRemoved, d.identity.Replica, d.identity.Cluster, d.path)
@@ -302,3 +325,25 @@ func (d *directory) damageError(damage error) error {
 }
 
 func (d *directory) file(name string) string { return filepath.Join(d.path, name) }
+
+// Path returns the directory's absolute path.
+func (d *directory) Path() string { return d.path }
+
+// EngineDir returns the directory of dragonboat's files.
+func (d *directory) EngineDir() string { return d.file(dragonboatDirName) }
+
+// readOptional reads a file that need not exist.
+func readOptional(name string) (raw []byte, found bool, err error) {
+	if raw, err = os.ReadFile(name); errors.Is(err, fs.ErrNotExist) {
+		return nil, false, nil
+	}
+	return raw, err == nil, dirError(err)
+}
+
+// dirError makes err match ErrDirectory, unless it is nil.
+func dirError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %w", ErrDirectory, err)
+}

@@ -2,30 +2,19 @@ package replica
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 )
 
-// shouldDiscardDirectory reports whether the directory should be emptied, so that it can be used under another replica
-// ID. That is safe if its first start was rejected before any handshake succeeded, because no message has been
-// exchanged.
-func (r *Replica) shouldDiscardDirectory() bool {
-	r.mu.Lock()
-	rejected := r.failure != nil || r.removed || r.bootstrap.conflictReported
-	r.mu.Unlock()
-	identity := &r.dir.identity
-	// Epoch counts the starts, and PeerEpochs has an entry for each peer after a successful handshake. A replica that
-	// started with Options.Join (identity.Joined) leaves stateBootstrapping without waiting for a peer.
-	return rejected && identity.Epoch == 1 && (identity.State == stateBootstrapping || identity.Joined) && r.peers != nil && len(r.peers.PeerEpochs()) == 0
-}
-
-// discardRejected empties the directory after a rejected first start. If the replica ID was obtained from the peers
-// (discovery), the file with the discovery state is reset instead of deleted. It still records that a cluster may
-// exist, so that the directory will not bootstrap a second one.
-func (d *directory) discardRejected() error {
-	if state := d.discoveryStateIfCurrent(); state.Replica != 0 {
-		if err := d.writeDiscovery(newDiscoveryState(state.Cluster, state.Address, true /* clusterMayExist */)); err != nil {
+// DiscardFirstBoot empties the directory for use under another replica ID, if this is its first boot. The caller must
+// know that no message has been exchanged. A discovery state is renewed instead of deleted.
+func (d *directory) DiscardFirstBoot() error {
+	// A replica that joins is bootstrapped without waiting for a peer.
+	if d.identity.Epoch != 1 || d.identity.State == stateBootstrapped && !d.identity.Joined {
+		return nil
+	}
+	if d.discoveryStateIfCurrent().Replica != 0 {
+		if err := d.RenewDiskID(); err != nil {
 			return err
 		}
 	}
@@ -41,7 +30,7 @@ func (d *directory) discard() error {
 	}
 	for _, name := range []string{dragonboatDirName, peerStoreName, bootHistoryName, rejectionName, manifestName} {
 		if err := errors.Join(os.RemoveAll(d.file(name)), syncDir(d.path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("%w: %w", ErrDirectory, err)
+			return dirError(err)
 		}
 	}
 	d.identity = manifestFile{}

@@ -31,10 +31,10 @@ func (r *Replica) handleDiscovery(cfg *Config, q peer.Query) peer.QueryResponse 
 	r.mu.Lock()
 	running, participating, admit, ready := r.running && !r.closed, r.bootstrap.participating, r.events.Admit, r.events.Ready
 	r.mu.Unlock()
-	resp.Replica, resp.BootstrapID, resp.Dir = r.id, r.self.BootstrapID, r.dir.path
+	resp.Replica, resp.BootstrapID, resp.Dir = r.id, r.self.BootstrapID, r.dir.Path()
 	// r.self.Bootstrapped covers only a bootstrap that an earlier boot has completed.
 	resp.AwaitsBootstrap = !participating && !r.self.Bootstrapped && r.deployment != raft.WithPeers
-	resp.NoKnownPeers = r.dir.identity.Joined && r.deployment != raft.WithPeers && len(r.registry.store.Addresses()) == 0
+	resp.NoKnownPeers = r.dir.Joined() && r.deployment != raft.WithPeers && len(r.registry.store.Addresses()) == 0
 	if !running || r.transport.raftDisabled.Load() {
 		return resp
 	}
@@ -153,23 +153,21 @@ func (r *Replica) PeerReady(ctx context.Context, onConflict func()) bool {
 // member that is lost before its first handshake is still known by its address. A replica that joined records only its
 // own binding, which is already in the cluster's log. Handshakes compare bindings, so another cluster that uses the
 // same replica ID cannot mistake this replica for its own member.
-func (r *Replica) recordInitialDiskIDs(store *peer.Store) error {
+func (d *directory) recordInitialDiskIDs(store *peer.Store) error {
+	self, state := d.identity.Replica, d.discoveryStateIfCurrent()
 	bindings := make(map[uint64]peer.DiskID)
-	// The saved discovery state reads as empty if it belongs to an earlier replica ID or disk ID of this directory.
-	if r.dir.discoveryStateIfCurrent().Replica == r.id {
-		bindings[r.id] = r.dir.identity.diskID()
+	if state.Replica == self {
+		bindings[self] = state.DiskID
 	}
-	for i, member := range r.dir.discoveryStateIfCurrent().InitialMembers {
+	for i, member := range state.InitialMembers {
 		id := uint64(i + 1)
-		if bindings[id] = member.DiskID; id == r.id {
+		if bindings[id] = member.DiskID; id == self {
 			continue
 		}
 		if err := store.AddAddress(id, member.Address, time.Now()); err != nil {
-			return fmt.Errorf("%w: %w", ErrDirectory, err)
+			return dirError(err)
 		}
 	}
-	if _, err := store.Bind(r.id, bindings); err != nil {
-		return fmt.Errorf("%w: %w", ErrDirectory, err)
-	}
-	return nil
+	_, err := store.Bind(self, bindings)
+	return dirError(err)
 }

@@ -4,8 +4,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
@@ -15,16 +13,8 @@ const (
 	discoveryFormat = 1
 )
 
-// A discoveryState is the content of discovery.json: what a Joiner learned and agreed to while it was obtaining a
-// replica ID for this directory. To confirm a bootstrap is to agree to form a new cluster with a given set of
-// directories, each identified by a random disk ID. Each change is durable before a peer can learn of it. The state is
-// kept apart from the manifest (d.identity), which names the directory's replica and which older releases must be
-// able to read.
-//
-// Several bootstraps may be confirmed in turn, if a peer's directory is replaced before the cluster forms. All these
-// bootstraps must share one quorum of directories, so that only one cluster can result.
-//
-// The JSON keys use older terms, which are kept for compatibility.
+// A discoveryState is what package join, which defines the terms, has learned and agreed to for this directory. Each
+// change is durable before a peer can learn of it. It is kept out of the manifest, which older releases must read.
 type discoveryState struct {
 	Format  int         `json:"format"`
 	Cluster string      `json:"cluster"`
@@ -58,12 +48,9 @@ func newDiscoveryState(cluster, address string, clusterMayExist bool) discoveryS
 
 // readDiscovery loads d.discovery. It leaves it zero if the file does not exist.
 func (d *directory) readDiscovery() error {
-	raw, err := os.ReadFile(d.file(discoveryName))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrDirectory, err)
+	raw, found, err := readOptional(d.file(discoveryName))
+	if !found {
+		return err
 	}
 	if d.discovery, err = decodeDiscovery(raw); err != nil {
 		return d.damageError(fmt.Errorf("%s: %w", d.file(discoveryName), err))
@@ -86,8 +73,22 @@ func decodeDiscovery(raw []byte) (discoveryState, error) {
 	return f, nil
 }
 
-// writeDiscovery writes f to disk, and then stores it in d.discovery.
-func (d *directory) writeDiscovery(f discoveryState) error {
+// Discovery returns the discovery state, which is zero if there is none.
+func (d *directory) Discovery() discoveryState {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.discovery
+}
+
+// RenewDiskID begins a new discovery state with a new disk ID. It records that a cluster may exist, so that the
+// directory will not bootstrap a second one.
+func (d *directory) RenewDiskID() error {
+	state := d.Discovery()
+	return d.SetDiscovery(newDiscoveryState(state.Cluster, state.Address, true /* clusterMayExist */))
+}
+
+// SetDiscovery replaces the discovery state. Discovery returns f only once it is durable.
+func (d *directory) SetDiscovery(f discoveryState) error {
 	if err := writeChecksummed(d.file(discoveryName), &f, indentedJSON); err != nil {
 		return err
 	}
@@ -106,15 +107,4 @@ func (d *directory) discoveryStateIfCurrent() discoveryState {
 		return discoveryState{}
 	}
 	return d.discovery
-}
-
-// markReplicaIDUsed durably records that the replica ID obtained by discovery, if any, is about to exchange Raft
-// messages.
-func (d *directory) markReplicaIDUsed() error {
-	f := d.discoveryStateIfCurrent()
-	if f.Replica == 0 || f.ReplicaIDUsed {
-		return nil
-	}
-	f.ReplicaIDUsed = true
-	return d.writeDiscovery(f)
 }

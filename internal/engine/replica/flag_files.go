@@ -42,7 +42,7 @@ func removeDamagedFlagFiles(dragonboatDir string, logger *slog.Logger) error {
 			err = os.Remove(name)
 		}
 		if err != nil {
-			return fmt.Errorf("%w: %w", ErrDirectory, err)
+			return dirError(err)
 		}
 	}
 	return nil

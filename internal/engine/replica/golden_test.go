@@ -103,7 +103,7 @@ func TestDiscoveryGolden(t *testing.T) {
 		Replica: 4, Replaces: []uint64{5}, ReplicaIDUsed: true,
 	}
 	d := &directory{path: t.TempDir()}
-	require.NoError(t, d.writeDiscovery(want))
+	require.NoError(t, d.SetDiscovery(want))
 	requireFile(t, d.file("discovery.json"), goldenDiscovery)
 
 	got, err := decodeDiscovery([]byte(goldenDiscovery))

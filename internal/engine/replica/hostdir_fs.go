@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -26,17 +27,22 @@ type hostDirFS struct {
 // hostnameFileName is the file in root in which dragonboat records its hostname.
 const hostnameFileName = "dragonboat.ds"
 
-// removeHostnameFile lets dragonboat start under the current hostname. The other settings in that file are also in
-// quorumlock.json, which is checked before dragonboat starts.
-func (h *hostDirFS) removeHostnameFile() error {
-	err := os.Remove(filepath.Join(h.root, hostnameFileName))
-	if errors.Is(err, fs.ErrNotExist) {
-		err = nil
+// PrepareEngine makes dragonboat's files ready for its start. It takes the file systems of the snapshots and of the log,
+// and returns those that dragonboat must use.
+func (d *directory) PrepareEngine(files, log vfs.FS, logger *slog.Logger) (_, _ vfs.FS, err error) {
+	root, original := d.EngineDir(), d.identity.OriginalHostname
+	if err := removeDamagedFlagFiles(root, logger); err != nil || original == "" {
+		return files, log, err
 	}
+	current, err := os.Hostname() // the same call that dragonboat makes
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrDirectory, err)
+		return nil, nil, fmt.Errorf("%w: hostname: %w", ErrDirectory, err)
 	}
-	return nil
+	// Without this file dragonboat starts under any hostname. Its other settings are also in the manifest.
+	if err := os.Remove(filepath.Join(root, hostnameFileName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, nil, dirError(err)
+	}
+	return &hostDirFS{files, root, original, current}, &hostDirFS{log, root, original, current}, nil
 }
 
 // mapPath returns the actual location of the path name.

@@ -39,7 +39,7 @@ func (r *Replica) bindDiskIDs(bindings map[uint64][16]byte) error {
 		r.guard.fail(err)
 		return nil
 	case errors.Is(err, fs.ErrNotExist): // same message as in retryFS
-		return fmt.Errorf("%w: %s was removed or unmounted while it was in use: %w", ErrDirectory, r.dir.file(dragonboatDirName), err)
+		return fmt.Errorf("%w: %s was removed or unmounted while it was in use: %w", ErrDirectory, r.dir.EngineDir(), err)
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrDirectory, err)
 	}
@@ -62,7 +62,7 @@ func (r *Replica) checkOwnDiskID() error {
 		return nil
 	}
 	return r.lostStateError(&peer.Rejection{Code: peer.CodeWrongOrStaleDisk, By: r.id, Text: fmt.Sprintf(
-		"the Raft log binds this replica id to disk ID %s, but %s has disk ID %s", r.registry.store.Bindings()[r.id], r.dir.path, r.self.DiskID)})
+		"the Raft log binds this replica id to disk ID %s, but %s has disk ID %s", r.registry.store.Bindings()[r.id], r.dir.Path(), r.self.DiskID)})
 }
 
 func (r *Replica) splitClusterError(err error) error {
@@ -117,7 +117,7 @@ func (r *Replica) mayExchangeMessages(replica uint64, diskID peer.DiskID) bool {
 		return s == diskID
 	}
 	// Before the first binding, a replica is allowed unless it was seen with two disk IDs (HasConflict).
-	return len(bindings) == 0 && !r.registry.store.HasConflict(replica) || r.dir.identity.InitialMembers[replica] != "" || r.isVoter(replica)
+	return len(bindings) == 0 && !r.registry.store.HasConflict(replica) || r.dir.InitialMembers()[replica] != "" || r.isVoter(replica)
 }
 
 // isVoter reports whether a replica votes in any shard (Raft group). A miss refreshes the cache, at most once per tick.

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 
 	"github.com/lni/dragonboat/v4/raftio"
@@ -65,7 +64,7 @@ func InspectDirectory(dir string) (DirectoryInfo, error) {
 	if err == nil {
 		// ErrWiped also covers an older copy of the log, which the directory's record of its starts reveals.
 		if _, err = d.readBootHistory(); errors.Is(err, ErrWiped) {
-			err = fmt.Errorf("%w: %w", ErrDirectory, err)
+			err = dirError(err)
 		}
 	}
 	if err = errors.Join(err, s.Close()); err != nil {
@@ -74,8 +73,7 @@ func InspectDirectory(dir string) (DirectoryInfo, error) {
 	return info, nil
 }
 
-// groups returns the stored state of each group, in group order. Dragonboat calls a group a shard, and identifies a
-// replica's part in it by a NodeInfo.
+// groups returns the stored state of each group, in group order.
 func (s *Stopped) groups() (all []GroupInfo, err error) {
 	for _, shard := range s.shards {
 		var g GroupInfo

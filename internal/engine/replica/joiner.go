@@ -22,10 +22,12 @@ import (
 // This procedure is called discovery. Its progress is stored in the directory (dir.discovery), so that it survives a
 // restart.
 type Joiner struct {
-	cfg                 Config
-	dir                 *directory
-	peers               *peer.Transport
-	proposedBootstrapID string // digest of the would-be initial members in the last round; guarded by dir.mu
+	cfg   Config
+	dir   *directory
+	peers *peer.Transport
+
+	mu                  sync.Mutex
+	proposedBootstrapID string // digest of the would-be initial members in the last round
 
 	listeningSince time.Time // when the Joiner started to listen
 
@@ -36,12 +38,11 @@ type Joiner struct {
 	dialedByCluster atomic.Bool // a replica of a running cluster has dialed this address
 }
 
-// StoredID returns the ID of the replica whose data is in dir. It returns 0 unless that replica has participated in a
-// cluster, that is, was allowed to exchange Raft messages.
+// StoredID returns the ID of the replica in dir, or 0 unless it was bootstrapped or removed.
 func StoredID(dir string) uint64 {
 	identity, err := readManifest(dir)
 	if err != nil || identity.State != stateBootstrapped && !identity.Removed {
-		return 0 // NewJoiner reports the read error, if any
+		return 0 // openUnused reports the read error, if any
 	}
 	return identity.Replica
 }
@@ -52,18 +53,18 @@ func NewJoiner(cfg Config) (*Joiner, error) {
 	if cfg.RestoreErr != nil && !errors.Is(cfg.RestoreErr, fs.ErrNotExist) { // joining needs no backup
 		return nil, cfg.RestoreErr
 	}
-	dir, err := acquireDirectory(cfg, (*directory).checkUnused)
+	dir, err := openUnused(cfg.dirConfig())
 	if err != nil {
 		return nil, err
 	}
 	listener, err := cfg.Bind()
 	if err != nil {
-		dir.release()
+		dir.Release()
 		return nil, err
 	}
-	if err := dir.startDiscovery(cfg); err != nil {
+	if err := dir.StartDiscovery(cfg.Cluster, cfg.Address); err != nil {
 		_ = listener.Close()
-		dir.release()
+		dir.Release()
 		return nil, err
 	}
 	j := &Joiner{cfg: cfg, dir: dir, listeningSince: time.Now()}
@@ -78,9 +79,7 @@ func NewJoiner(cfg Config) (*Joiner, error) {
 	return j, nil
 }
 
-// checkUnused returns an error unless the directory is empty or holds only the files of an aborted first start that
-// exchanged no message.
-func (d *directory) checkUnused(Config) (err error) {
+func (d *directory) checkUnused(dirConfig) (err error) {
 	switch d.identity, err = readManifest(d.path); {
 	case errors.Is(err, fs.ErrNotExist):
 		return d.checkEmpty()
@@ -92,37 +91,36 @@ func (d *directory) checkUnused(Config) (err error) {
 	return nil
 }
 
-// startDiscovery resumes the discovery state of an earlier start, or creates a new state.
-func (d *directory) startDiscovery(cfg Config) error {
+// StartDiscovery resumes the discovery state of an earlier start, or creates a new state.
+func (d *directory) StartDiscovery(cluster, address string) error {
 	state := d.discovery
-	if state.Cluster != cfg.Cluster {
-		state = newDiscoveryState(cfg.Cluster, cfg.Address, false /* clusterMayExist */)
-	} else if state.ReplicaIDUsed || !hostport.Same(state.Address, cfg.Address) {
-		// The directory needs a new disk ID, the random identifier by which peers recognize it. There are two possible
-		// reasons. Either it has already run as a replica, and has since lost its log. Or its address has changed, so
-		// it may be a copy of another process's directory.
-		state = newDiscoveryState(cfg.Cluster, cfg.Address, state.ClusterMayExist || state.BootstrapID != "")
+	if state.Cluster != cluster {
+		state = newDiscoveryState(cluster, address, false /* clusterMayExist */)
+	} else if state.ReplicaIDUsed || !hostport.Same(state.Address, address) {
+		// The directory needs a new disk ID. Either it has run as a replica and has since lost its log, or its address
+		// has changed, so it may be a copy of another process's directory.
+		state = newDiscoveryState(cluster, address, state.ClusterMayExist || state.BootstrapID != "")
 	}
 	if d.identity.Replica != 0 && d.identity.diskID() != state.DiskID {
 		if err := d.discard(); err != nil {
 			return err
 		}
 	}
-	return d.writeDiscovery(state)
+	return d.SetDiscovery(state)
 }
 
 // Close closes the listener and unlocks the directory. It is idempotent.
 func (j *Joiner) Close() error {
-	defer j.dir.release()
+	defer j.dir.Release()
 	return j.peers.Close()
 }
 
 // handleDiscovery responds to a peer's probe. A bootstrap has two phases, so the response has two bootstrap IDs: the
 // one that this Joiner proposes, and the one that it has durably confirmed.
 func (j *Joiner) handleDiscovery(peer.Query) peer.QueryResponse {
-	j.dir.mu.Lock()
-	defer j.dir.mu.Unlock()
-	state := &j.dir.discovery
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	state := j.dir.Discovery()
 	resp := j.cfg.discoveryResponse(state.DiskID)
 	resp.Backup, resp.ProposedBootstrap, resp.JoinOnly = j.cfg.BackupChecksum, j.proposedBootstrapID, j.cfg.Join
 	if resp.SawCluster = state.ClusterMayExist; len(state.InitialMembers) > 0 {
@@ -136,7 +134,7 @@ func (j *Joiner) handleDiscovery(peer.Query) peer.QueryResponse {
 func (j *Joiner) Run(ctx context.Context, onWait func(raft.Wait)) (Config, error) {
 	delay := min(max(j.cfg.ElectionTimeout/4, 50*time.Millisecond), time.Second)
 	var results []probeResult
-	for j.dir.discovery.Replica == 0 {
+	for j.dir.Discovery().Replica == 0 {
 		results = probePeers(ctx, j.peers, &j.cfg)
 		if err := ctx.Err(); err != nil {
 			return Config{}, err
@@ -159,7 +157,7 @@ func (j *Joiner) Run(ctx context.Context, onWait func(raft.Wait)) (Config, error
 
 // advance takes the next step that a round of probe results allows. If there is none, it returns the reason to wait.
 func (j *Joiner) advance(ctx context.Context, results []probeResult) (raft.Wait, error) {
-	state := j.dir.discovery
+	state := j.dir.Discovery()
 	switch {
 	case len(state.InitialMembers) > 0 && slices.ContainsFunc(results, func(probe probeResult) bool { return probe.isReplica() && probe.BootstrapID == state.BootstrapID }):
 		return raft.Wait{}, j.assignInitialID()
@@ -167,14 +165,14 @@ func (j *Joiner) advance(ctx context.Context, results []probeResult) (raft.Wait,
 		return j.requestJoin(ctx, results)
 	case slices.ContainsFunc(results, func(probe probeResult) bool { return probe.isReplica() || probe.err == nil && probe.SawCluster }):
 		state.ClusterMayExist = true
-		return raft.Wait{}, j.dir.writeDiscovery(state)
+		return raft.Wait{}, j.dir.SetDiscovery(state)
 	}
 	return j.tryBootstrap(results)
 }
 
 // config returns the configuration for the replica's first start.
 func (j *Joiner) config(results []probeResult) Config {
-	cfg, state := j.cfg, j.dir.discovery
+	cfg, state := j.cfg, j.dir.Discovery()
 	cfg.ReplicaID = state.Replica
 	if len(state.InitialMembers) > 0 {
 		cfg.Join, cfg.Members = false, make(map[uint64]string)

@@ -14,13 +14,13 @@ import (
 
 // tryBootstrap handles a round of probes in which no peer knew of a cluster. Bootstrapping has two phases. When all
 // addresses have responded, the Joiner proposes their set of disk IDs (the random identifiers of their data
-// directories) and confirms it, that is, agrees to it durably in j.dir.discovery. When all have confirmed the same set,
+// directories) and confirms it, that is, agrees to it durably in j.dir.Discovery(). When all have confirmed the same set,
 // it takes its replica ID in the new cluster. If the set changes after a confirmation, the Joiner confirms the new set
 // only once all peers propose it too.
 func (j *Joiner) tryBootstrap(results []probeResult) (raft.Wait, error) {
 	if j.cfg.Join {
 		return raft.Wait{Reason: fmt.Sprintf("%s is empty, no cluster answers at the listed addresses, and Join forbids a bootstrap: "+
-			"check Dir and its volume. Unset Join only to begin a new cluster, or to restore a backup", j.dir.path)}, nil
+			"check Dir and its volume. Unset Join only to begin a new cluster, or to restore a backup", j.dir.Path())}, nil
 	}
 	if obstacles := j.bootstrapObstacles(results); len(obstacles) > 0 {
 		j.allEmptySince = time.Time{}
@@ -35,18 +35,18 @@ func (j *Joiner) tryBootstrap(results []probeResult) (raft.Wait, error) {
 	case j.cfg.RestoreErr != nil:
 		return raft.Wait{}, j.cfg.RestoreErr
 	}
-	state := j.dir.discovery
+	state := j.dir.Discovery()
 	members := []initialMember{{j.cfg.Address, state.DiskID}}
 	for _, probe := range results {
 		members = append(members, initialMember{probe.address, probe.DiskID})
 	}
 	slices.SortFunc(members, func(a, b initialMember) int { return hostport.Compare(a.Address, b.Address) })
 	bootstrapID := j.bootstrapID(members)
-	j.dir.mu.Lock()
+	j.mu.Lock()
 	if j.proposedBootstrapID != bootstrapID || j.allEmptySince.IsZero() {
 		j.proposedBootstrapID, j.allEmptySince = bootstrapID, time.Now()
 	}
-	j.dir.mu.Unlock()
+	j.mu.Unlock()
 	unconfirmed := raft.Wait{Reason: "waiting to bootstrap the cluster: all peers have empty directories, but not all have confirmed the initial members yet"}
 	switch {
 	case bootstrapID != state.BootstrapID:
@@ -119,7 +119,7 @@ func (j *Joiner) bootstrapID(members []initialMember) string {
 // Otherwise the earlier members, whose directories have since been replaced, may have formed a cluster unnoticed. In
 // that case confirm agrees to nothing, sets ClusterMayExist, and returns no error.
 func (j *Joiner) confirm(bootstrapID string, members []initialMember) error {
-	state := j.dir.discovery
+	state := j.dir.Discovery()
 	var common []peer.DiskID
 	for _, other := range members {
 		if state.BootstrapID == "" || slices.Contains(state.CommonDiskIDs, other.DiskID) {
@@ -131,14 +131,14 @@ func (j *Joiner) confirm(bootstrapID string, members []initialMember) error {
 	} else {
 		state.ClusterMayExist = true
 	}
-	return j.dir.writeDiscovery(state)
+	return j.dir.SetDiscovery(state)
 }
 
 // assignInitialID durably takes the replica ID given by this directory's position among the confirmed members.
 func (j *Joiner) assignInitialID() error {
-	state := j.dir.discovery
+	state := j.dir.Discovery()
 	state.Replica = uint64(1 + slices.IndexFunc(state.InitialMembers, func(other initialMember) bool { return other.DiskID == state.DiskID }))
-	if err := j.dir.writeDiscovery(state); err != nil {
+	if err := j.dir.SetDiscovery(state); err != nil {
 		return err
 	}
 	j.cfg.Logger.Info("bootstrapping a new cluster: all addresses were empty", "replica", state.Replica)

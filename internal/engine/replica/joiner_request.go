@@ -20,7 +20,7 @@ func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (raft.W
 	if len(admitters) == 0 {
 		return j.explainNoAdmitter(results), nil
 	}
-	state := j.dir.discovery
+	state := j.dir.Discovery()
 	address := admitters[max(slices.IndexFunc(admitters, func(probe probeResult) bool { return probe.IsLeader }), 0)].address
 	probe := probeAddress(ctx, j.peers, address, peer.Query{JoinRequest: &peer.JoinRequest{Address: j.cfg.Address, DiskID: state.DiskID}})
 	why := "it did not respond to the join request"
@@ -29,15 +29,14 @@ func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (raft.W
 		why = probe.err.Error()
 	case probe.JoinResponse == nil:
 	case probe.JoinResponse.DiskIDUsed:
-		return raft.Wait{Reason: "waiting to join: this directory is a copy of one that a member has used; retrying with a new disk ID"},
-			j.dir.writeDiscovery(newDiscoveryState(state.Cluster, state.Address, true /* clusterMayExist */))
+		return raft.Wait{Reason: "waiting to join: this directory is a copy of one that a member has used; retrying with a new disk ID"}, j.dir.RenewDiskID()
 	case probe.JoinResponse.Replica != 0 && probe.JoinResponse.Replica <= math.MaxUint32:
 		// Take the assigned ID and the running cluster's bootstrap ID. Forget any bootstraps that this directory had
 		// agreed to: the members of the last one, and the disk IDs common to all of them.
 		state.Replica, state.Replaces, state.BootstrapID = probe.JoinResponse.Replica, probe.JoinResponse.Replaces, probe.BootstrapID
 		state.InitialMembers, state.CommonDiskIDs = nil, nil
 		j.cfg.Logger.Info("joining under a new id: the directory was empty", "replica", state.Replica, "replaces", state.Replaces)
-		return raft.Wait{}, j.dir.writeDiscovery(state)
+		return raft.Wait{}, j.dir.SetDiscovery(state)
 	default:
 		why = probe.JoinResponse.Reason
 	}

@@ -18,10 +18,10 @@ var threeAddresses = []string{"a:1", "b:1", "c:1"}
 // offlineJoiner has the first of threeAddresses. The test gives it the answers of the others.
 func offlineJoiner(t *testing.T, dir string) *Joiner {
 	cfg := Config{Deployment: raft.WithPeers, Cluster: "c", Address: threeAddresses[0], Peers: threeAddresses, Dir: dir, Groups: 1, Logger: slog.New(slog.DiscardHandler)}
-	d, err := acquireDirectory(cfg, (*directory).checkUnused)
+	d, err := openUnused(cfg.dirConfig())
 	require.NoError(t, err)
-	t.Cleanup(d.release)
-	require.NoError(t, d.startDiscovery(cfg))
+	t.Cleanup(d.Release)
+	require.NoError(t, d.StartDiscovery(cfg.Cluster, cfg.Address))
 	return &Joiner{cfg: cfg, dir: d}
 }
 
@@ -42,19 +42,19 @@ func TestJoinerBootstrapsOnceAllHaveConfirmed(t *testing.T) {
 	n := offlineJoiner(t, dir)
 	n.round(t, 1, 2, "")
 	n.round(t, 1, 2, "")
-	require.Zero(t, n.dir.discovery.Replica)
+	require.Zero(t, n.dir.Discovery().Replica)
 	stale := n.handleDiscovery(peer.Query{}).ConfirmedBootstrap
 
-	n.dir.release()
+	n.dir.Release()
 	n = offlineJoiner(t, dir)
 	require.Equal(t, stale, n.handleDiscovery(peer.Query{}).ConfirmedBootstrap, "a restart keeps the promise")
 	n.round(t, 1, 3, stale) // a disk was lost meanwhile
 	require.Equal(t, stale, n.handleDiscovery(peer.Query{}).ConfirmedBootstrap, "another may still found that")
 	n.round(t, 1, 3, stale)
 	n.round(t, 1, 3, stale)
-	require.Zero(t, n.dir.discovery.Replica)
+	require.Zero(t, n.dir.Discovery().Replica)
 	n.round(t, 1, 3, n.handleDiscovery(peer.Query{}).ConfirmedBootstrap)
-	require.Equal(t, uint64(1), n.dir.discovery.Replica)
+	require.Equal(t, uint64(1), n.dir.Discovery().Replica)
 }
 
 // The other two may have formed a cluster before they lost their disks, one after the other. bootstrap.pml has this trace.
@@ -82,7 +82,7 @@ func TestDiscoveryFileVersion1(t *testing.T) {
 	dir := t.TempDir()
 	damaged := strings.Replace(string(stored), `"replica": 1`, `"replica": 2`, 1)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, discoveryName), []byte(damaged), 0o644))
-	_, err = NewJoiner(Config{Dir: dir})
+	_, err = openUnused(dirConfig{Dir: dir})
 	require.ErrorIs(t, err, ErrDirectory)
 	require.ErrorContains(t, err, "its checksum is wrong")
 	require.FileExists(t, filepath.Join(dir, discoveryName))

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	crand "crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
@@ -20,16 +21,13 @@ import (
 
 const manifestFormat = 1
 
-// The states of a data directory. Until stateBootstrapped is durable the replica has exchanged no message, so
-// dragonboat's files may be discarded.
+// The states of a directory.
 const (
 	stateBootstrapping = "bootstrapping"
 	stateBootstrapped  = "bootstrapped"
 )
 
-// A manifestFile is the content of quorumlock.json, which identifies the cluster and the replica that own a data
-// directory. It is written before dragonboat creates any file, and checked before dragonboat reads any. Some JSON keys
-// use older terms, which are kept for compatibility.
+// A manifestFile is the manifest. It is written before dragonboat creates any file, and checked before it reads any.
 type manifestFile struct {
 	Format           int               `json:"format"`
 	State            string            `json:"state"`
@@ -62,12 +60,35 @@ func Exists(dir string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
+// Identity returns what the directory contributes to the replica's handshakes. Call it after Boot, before any Mark method.
+func (d *directory) Identity() peer.Identity {
+	m := &d.identity
+	return peer.Identity{
+		Cluster: m.Cluster, Replica: m.Replica, DiskID: m.diskID(), Groups: m.Groups,
+		Members: slices.Sorted(maps.Keys(m.InitialMembers)), MembersHash: m.membersHash(),
+		Epoch: m.Epoch, Incarnation: m.Incarnation, History: d.bootHistory,
+		Bootstrapped: m.State == stateBootstrapped, BootstrapID: d.discoveryStateIfCurrent().BootstrapID,
+	}
+}
+
+// Origin returns the checksum of the backup that the cluster was restored from, and the former members at this replica's
+// address if it joined by discovery.
+func (d *directory) Origin() (backup string, replaces []uint64) {
+	return d.identity.Backup, d.discoveryStateIfCurrent().Replaces
+}
+
+// Joined reports whether the replica was added to a running cluster.
+func (d *directory) Joined() bool { return d.identity.Joined }
+
+// InitialMembers returns their addresses, or none if the replica has joined. The caller must not modify the map.
+func (d *directory) InitialMembers() map[uint64]string { return d.identity.InitialMembers }
+
 // readManifest reads the manifest in dir. It returns an error matching fs.ErrNotExist if there is none.
 func readManifest(dir string) (manifestFile, error) {
 	name := filepath.Join(dir, manifestName)
 	raw, err := os.ReadFile(name)
 	if err != nil {
-		return manifestFile{}, fmt.Errorf("%w: %w", ErrDirectory, err)
+		return manifestFile{}, dirError(err)
 	}
 	identity, err := decodeManifest(raw)
 	if err != nil {
@@ -78,7 +99,7 @@ func readManifest(dir string) (manifestFile, error) {
 
 // loadIdentity reads the manifest and validates cfg against it. If there is no manifest, it prepares a new
 // one in memory.
-func (d *directory) loadIdentity(cfg Config) (err error) {
+func (d *directory) loadIdentity(cfg dirConfig) (err error) {
 	if d.identity, err = readManifest(d.path); errors.Is(err, fs.ErrNotExist) {
 		return d.initIdentity(cfg)
 	}
@@ -109,9 +130,9 @@ func (d *directory) checkAndUpdatePath() error {
 	if d.identity.Path == d.path {
 		return nil
 	}
-	snapshot, err := anySnapshot(d.file(dragonboatDirName))
+	snapshot, err := anySnapshot(d.EngineDir())
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrDirectory, err)
+		return dirError(err)
 	}
 	if snapshot != "" {
 		return fmt.Errorf("%w: %s was moved here from %s: move it back, or mount it there", ErrDirectory, d.path, d.identity.Path)
@@ -124,7 +145,7 @@ func (d *directory) checkAndUpdatePath() error {
 func (d *directory) checkEmpty() error {
 	entries, err := os.ReadDir(d.path)
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrDirectory, err)
+		return dirError(err)
 	}
 	if names := dataFileNames(entries); len(names) > 0 {
 		return fmt.Errorf("%w: %s has no %s but holds %s: if it is a replica's, restore that file; "+
@@ -134,7 +155,7 @@ func (d *directory) checkEmpty() error {
 }
 
 // initIdentity prepares the manifest for an empty directory.
-func (d *directory) initIdentity(cfg Config) error {
+func (d *directory) initIdentity(cfg dirConfig) error {
 	if err := d.checkEmpty(); err != nil {
 		return err
 	}
@@ -159,7 +180,7 @@ func (d *directory) initIdentity(cfg Config) error {
 	return d.applyFirstStartOptions(cfg)
 }
 
-func (d *directory) applyFirstStartOptions(cfg Config) error {
+func (d *directory) applyFirstStartOptions(cfg dirConfig) error {
 	host, err := hostname()
 	if err != nil {
 		return fmt.Errorf("%w: hostname: %w", ErrDirectory, err)
@@ -185,7 +206,7 @@ func (d *directory) applyFirstStartOptions(cfg Config) error {
 
 // checkOwnerAndLayout verifies that the directory belongs to this cluster, replica and host, that the replica was not
 // removed, and that this release uses the same layout on disk.
-func (d *directory) checkOwnerAndLayout(cfg Config) error {
+func (d *directory) checkOwnerAndLayout(cfg dirConfig) error {
 	identity := d.identity
 	host, err := hostname()
 	if err != nil {
@@ -200,14 +221,11 @@ func (d *directory) checkOwnerAndLayout(cfg Config) error {
 	case identity.Replica != cfg.ReplicaID:
 		return fmt.Errorf("%w: %s belongs to replica %d, not %d: correct Options.ReplicaID or Options.Dir", ErrDirectory, d.path, identity.Replica, cfg.ReplicaID)
 	case identity.Removed:
-		return d.removedError()
+		return d.RemovedError()
 	case identity.State == stateBootstrapped && !d.checkAndUpdateHost(cfg.Host, host):
-		if cfg.Host != "" {
-			host = cfg.Host
-		}
 		return fmt.Errorf("%w: %s belongs to host %q, but this host is %q. Give the host (or the container) its old name. "+
 			"Or, if the directory belongs here and no other process has it or a copy of it, set Options.Host to %q. "+
-			"Or abandon this replica and start one under a new replica id", ErrDirectory, d.path, identity.Hostname, host, identity.Hostname)
+			"Or abandon this replica and start one under a new replica id", ErrDirectory, d.path, identity.Hostname, cmp.Or(cfg.Host, host), identity.Hostname)
 	case identity.ExecShards != execShards || identity.LogShards != logShards:
 		return fmt.Errorf("%w: %s was created with %d execution workers and %d log partitions, but this release uses %d and %d: run the release that created it",
 			ErrDirectory, d.path, identity.ExecShards, identity.LogShards, execShards, logShards)
@@ -225,16 +243,14 @@ func (d *directory) checkAndUpdateHost(hostOption, hostname string) bool {
 		return false
 	}
 	if hostOption != "" {
-		if identity.OriginalHostname == "" {
-			identity.OriginalHostname = identity.Hostname
-		}
+		identity.OriginalHostname = cmp.Or(identity.OriginalHostname, identity.Hostname)
 		identity.Hostname = hostOption
 	}
 	return true
 }
 
 // checkAndUpdateMembers verifies that the IDs of the initial members are unchanged, and adopts their new addresses.
-func (d *directory) checkAndUpdateMembers(cfg Config) error {
+func (d *directory) checkAndUpdateMembers(cfg dirConfig) error {
 	if len(cfg.Members) == 0 {
 		return nil
 	}
@@ -242,7 +258,7 @@ func (d *directory) checkAndUpdateMembers(cfg Config) error {
 		return fmt.Errorf("%w: replica %d joined the cluster later: leave Members empty, and put current addresses of others in Contacts",
 			ErrMembers, cfg.ReplicaID)
 	}
-	bootstrapped, given := sortedIDs(d.identity.InitialMembers), sortedIDs(cfg.Members)
+	bootstrapped, given := slices.Sorted(maps.Keys(d.identity.InitialMembers)), slices.Sorted(maps.Keys(cfg.Members))
 	if !slices.Equal(bootstrapped, given) {
 		return fmt.Errorf("%w: Members names replicas %v, but %s was bootstrapped with %v: "+
 			"Members are the initial members and never change; only their addresses may. docs/FIRST-HOUR.md says how a cluster grows", ErrMembers, given, d.path, bootstrapped)
@@ -253,7 +269,7 @@ func (d *directory) checkAndUpdateMembers(cfg Config) error {
 
 // checkRestore verifies that the configured backup, if any, is the one from which the directory was bootstrapped. The
 // backup is needed only for the first start, so the file may be missing later.
-func (d *directory) checkRestore(cfg Config) error {
+func (d *directory) checkRestore(cfg dirConfig) error {
 	switch {
 	case cfg.Restore == "" || errors.Is(cfg.RestoreErr, fs.ErrNotExist) && d.identity.Backup != "":
 		return nil
@@ -276,8 +292,9 @@ func (d *directory) save() error {
 	return writeChecksummed(d.file(manifestName), &identity, indentedJSON)
 }
 
-// diskID returns the directory's disk ID, which is generated once and is never zero.
-func (m manifestFile) diskID() peer.DiskID {
+func (m *manifestFile) boot() peer.Boot { return peer.Boot{Epoch: m.Epoch, Incarnation: m.Incarnation} }
+
+func (m *manifestFile) diskID() peer.DiskID {
 	s, _ := parseDiskID(m.DiskID) // validated by decodeManifest
 	return s
 }
@@ -308,12 +325,12 @@ func sortedIDs(members map[uint64]string) []uint64 { return slices.Sorted(maps.K
 
 // membersHash returns a hash that distinguishes clusters that were bootstrapped with different replica IDs or from
 // different backups. It excludes the addresses, which may change. It is 0 for a replica that joined later.
-func (m manifestFile) membersHash() uint64 {
+func (m *manifestFile) membersHash() uint64 {
 	if m.Joined {
 		return 0
 	}
 	h := sha256.New()
-	for _, id := range sortedIDs(m.InitialMembers) {
+	for _, id := range slices.Sorted(maps.Keys(m.InitialMembers)) {
 		_ = binary.Write(h, binary.BigEndian, id) // a hash never fails
 	}
 	_, _ = h.Write([]byte(m.Backup))

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -15,13 +16,14 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testing/subprocess"
 )
 
 // markerOptions are those of replica 1 of three.
-func markerOptions(dir string) Config {
-	return Config{
+func markerOptions(dir string) dirConfig {
+	return dirConfig{
 		ReplicaID: 1,
-		Address:   "a:1",
 		Members:   map[uint64]string{1: "a:1", 2: "b:1", 3: "c:1"},
 		Dir:       dir,
 		Cluster:   "test",
@@ -29,21 +31,21 @@ func markerOptions(dir string) Config {
 }
 
 // used makes a directory as a replica leaves it that has run once.
-func used(t *testing.T) Config {
+func used(t *testing.T) dirConfig {
 	t.Helper()
 	o := markerOptions(t.TempDir())
 	useOnce(t, o)
 	return o
 }
 
-func useOnce(t *testing.T, o Config) *directory {
+func useOnce(t *testing.T, o dirConfig) *directory {
 	t.Helper()
 	d, err := openDirectory(o)
 	require.NoError(t, err)
-	_, err = d.recordBootAndOpenStore()
+	_, err = d.Boot()
 	require.NoError(t, err)
-	require.NoError(t, d.markBootstrapped())
-	d.release()
+	require.NoError(t, d.MarkBootstrapped())
+	d.Release()
 	return d
 }
 
@@ -57,34 +59,34 @@ func onHost(t *testing.T, name string) {
 func TestMarkerRefuses(t *testing.T) {
 	tests := []struct {
 		name   string
-		change func(t *testing.T, o *Config)
+		change func(t *testing.T, o *dirConfig)
 		is     error
 		says   []string
 	}{
-		{"another cluster", func(_ *testing.T, o *Config) { o.Cluster = "staging" }, ErrDirectory, []string{`"test"`, `"staging"`}},
-		{"another replica", func(_ *testing.T, o *Config) { o.ReplicaID = 2 }, ErrDirectory, []string{"replica 1", "not 2"}},
-		{"another host", func(t *testing.T, _ *Config) { onHost(t, "pod-77") }, ErrDirectory, []string{`"pod-77"`, "old name"}},
-		{"a member more", func(_ *testing.T, o *Config) {
+		{"another cluster", func(_ *testing.T, o *dirConfig) { o.Cluster = "staging" }, ErrDirectory, []string{`"test"`, `"staging"`}},
+		{"another replica", func(_ *testing.T, o *dirConfig) { o.ReplicaID = 2 }, ErrDirectory, []string{"replica 1", "not 2"}},
+		{"another host", func(t *testing.T, _ *dirConfig) { onHost(t, "pod-77") }, ErrDirectory, []string{`"pod-77"`, "old name"}},
+		{"a member more", func(_ *testing.T, o *dirConfig) {
 			o.Members = map[uint64]string{1: "a:1", 2: "b:1", 3: "c:1", 4: "d:1"}
 		}, ErrMembers, []string{"[1 2 3 4]", "[1 2 3]"}},
-		{"a truncated marker", func(t *testing.T, o *Config) { edit(t, o, func(s string) string { return s[:len(s)/2] }) }, ErrDirectory, []string{"damaged"}},
-		{"an empty marker", func(t *testing.T, o *Config) { edit(t, o, func(string) string { return "" }) }, ErrDirectory, []string{"damaged"}},
-		{"a flipped digit", func(t *testing.T, o *Config) {
+		{"a truncated marker", func(t *testing.T, o *dirConfig) { edit(t, o, func(s string) string { return s[:len(s)/2] }) }, ErrDirectory, []string{"damaged"}},
+		{"an empty marker", func(t *testing.T, o *dirConfig) { edit(t, o, func(string) string { return "" }) }, ErrDirectory, []string{"damaged"}},
+		{"a flipped digit", func(t *testing.T, o *dirConfig) {
 			edit(t, o, func(s string) string { return strings.Replace(s, `"epoch": 1`, `"epoch": 9`, 1) })
 		}, ErrDirectory, []string{"checksum"}},
-		{"a newer marker", func(t *testing.T, o *Config) {
+		{"a newer marker", func(t *testing.T, o *dirConfig) {
 			edit(t, o, func(s string) string { return strings.Replace(s, `"format": 1`, `"format": 2`, 1) })
 		}, ErrDirectory, []string{"format 2"}},
-		{"a lost marker", func(t *testing.T, o *Config) { require.NoError(t, os.Remove(filepath.Join(o.Dir, manifestName))) }, ErrDirectory, []string{peerStoreName, "restore that file"}},
-		{"a lost marker, no members", func(t *testing.T, o *Config) {
+		{"a lost marker", func(t *testing.T, o *dirConfig) { require.NoError(t, os.Remove(filepath.Join(o.Dir, manifestName))) }, ErrDirectory, []string{peerStoreName, "restore that file"}},
+		{"a lost marker, no members", func(t *testing.T, o *dirConfig) {
 			require.NoError(t, os.Remove(filepath.Join(o.Dir, manifestName)))
 			o.Members = nil
 		}, ErrDirectory, []string{peerStoreName}},
-		{"a marker that cannot be read", func(t *testing.T, o *Config) {
+		{"a marker that cannot be read", func(t *testing.T, o *dirConfig) {
 			require.NoError(t, os.Remove(filepath.Join(o.Dir, manifestName)))
 			require.NoError(t, os.Mkdir(filepath.Join(o.Dir, manifestName), 0o700))
 		}, ErrDirectory, nil},
-		{"a file in place of the directory", func(t *testing.T, o *Config) {
+		{"a file in place of the directory", func(t *testing.T, o *dirConfig) {
 			o.Dir = filepath.Join(o.Dir, peerStoreName)
 		}, ErrDirectory, nil},
 	}
@@ -106,7 +108,7 @@ func TestMarkerRefuses(t *testing.T) {
 	}
 }
 
-func edit(t *testing.T, o *Config, change func(string) string) {
+func edit(t *testing.T, o *dirConfig, change func(string) string) {
 	t.Helper()
 	name := filepath.Join(o.Dir, manifestName)
 	raw, err := os.ReadFile(name)
@@ -129,12 +131,12 @@ func listing(t *testing.T, dir string) string {
 func TestMarkerAllows(t *testing.T) {
 	tests := []struct {
 		name   string
-		change func(t *testing.T, o *Config)
+		change func(t *testing.T, o *dirConfig)
 	}{
-		{"the same", func(*testing.T, *Config) {}},
-		{"no members on a restart", func(_ *testing.T, o *Config) { o.Members = nil }},
-		{"join on a restart", func(_ *testing.T, o *Config) { o.Members, o.Join = nil, true }},
-		{"other addresses", func(_ *testing.T, o *Config) {
+		{"the same", func(*testing.T, *dirConfig) {}},
+		{"no members on a restart", func(_ *testing.T, o *dirConfig) { o.Members = nil }},
+		{"join on a restart", func(_ *testing.T, o *dirConfig) { o.Members, o.Join = nil, true }},
+		{"other addresses", func(_ *testing.T, o *dirConfig) {
 			o.Members = map[uint64]string{1: "x:1", 2: "y:1", 3: "z:1"}
 		}},
 	}
@@ -143,7 +145,7 @@ func TestMarkerAllows(t *testing.T) {
 			o := used(t)
 			first, err := openDirectory(o)
 			require.NoError(t, err)
-			first.release()
+			first.Release()
 			tt.change(t, &o)
 			d := useOnce(t, o)
 			require.EqualValues(t, 2, d.identity.Epoch)
@@ -195,11 +197,11 @@ func TestMarkerCutShort(t *testing.T) {
 	o := markerOptions(t.TempDir())
 	d, err := openDirectory(o)
 	require.NoError(t, err)
-	_, err = d.recordBootAndOpenStore()
+	_, err = d.Boot()
 	require.NoError(t, err)
 	half := filepath.Join(d.file(dragonboatDirName), "half")
 	require.NoError(t, os.MkdirAll(half, 0o700))
-	d.release()
+	d.Release()
 
 	o.Members[4] = "d:1" // what was mistaken may be mended
 	onHost(t, "renamed")
@@ -214,17 +216,45 @@ func TestMarkerCutShort(t *testing.T) {
 	require.DirExists(t, half, "what a bootstrapped replica wrote is never thrown away")
 }
 
+// A start that takes itself for the first would delete the engine's files.
+func TestUnfinishedFirstStartWithASnapshot(t *testing.T) {
+	o := markerOptions(t.TempDir())
+	d := useOnce(t, o)
+	snapshot := filepath.Join(d.hostDir(), "snapshot-0000000000000007")
+	require.NoError(t, os.MkdirAll(snapshot, 0o700))
+	require.NoError(t, d.update(func(m *manifestFile) { m.State = stateBootstrapping }))
+
+	_, err := InspectDirectory(o.Dir)
+	require.ErrorIs(t, err, ErrDirectory)
+	d, err = openDirectory(o)
+	require.NoError(t, err)
+	defer d.Release()
+	_, err = d.Boot()
+	require.ErrorIs(t, err, ErrDirectory)
+	require.ErrorContains(t, err, manifestName+" was restored from an older copy. Restore the files")
+	require.DirExists(t, snapshot)
+}
+
 func TestMarkerLostRecord(t *testing.T) {
 	o := used(t)
 	require.NoError(t, os.Remove(filepath.Join(o.Dir, peerStoreName)))
 	d, err := openDirectory(o)
 	require.NoError(t, err)
-	defer d.release()
-	_, err = d.recordBootAndOpenStore()
+	defer d.Release()
+	_, err = d.Boot()
 	require.ErrorIs(t, err, ErrDirectory, "without its record a replica would trust a wiped one")
 }
 
 func TestDirectoryInUse(t *testing.T) {
+	const holdEnv = "QUORUMLOCK_TEST_HOLD"
+	if dir := os.Getenv(holdEnv); dir != "" { // the child process
+		d, err := openDirectory(markerOptions(dir))
+		require.NoError(t, err)
+		defer d.Release()
+		fmt.Println("held")
+		_, _ = io.Copy(io.Discard, os.Stdin)
+		return
+	}
 	o := used(t)
 	d, err := openDirectory(o)
 	require.NoError(t, err)
@@ -235,18 +265,24 @@ func TestDirectoryInUse(t *testing.T) {
 	_, err = openDirectory(other)
 	require.ErrorIs(t, err, ErrDirectory)
 	require.ErrorContains(t, err, "in use by this process")
-	d.release()
-	d.release() // idempotent
+	d.Release()
+	d.Release() // idempotent
 
-	child, stop := childProcess(t, "hold-directory", o.Dir)
-	require.Equal(t, "held", child())
+	held := make(chan string, 1)
+	child, err := subprocess.Start(subprocess.Self(holdEnv+"="+o.Dir, "-test.run=^TestDirectoryInUse$"), subprocess.Options{ReadStdout: func(out io.Reader) {
+		line, _ := bufio.NewReader(out).ReadString('\n')
+		held <- line
+	}})
+	require.NoError(t, err)
+	defer child.KillAndWait()
+	require.Equal(t, "held\n", <-held)
 	_, err = openDirectory(o)
 	require.ErrorIs(t, err, ErrDirectory)
 	require.ErrorContains(t, err, "in use by another process (pid ")
-	stop() // killed: the lock is free at once
+	child.KillAndWait() // the lock is free at once
 	d, err = openDirectory(o)
 	require.NoError(t, err)
-	d.release()
+	d.Release()
 }
 
 // childProcess runs one of the child roles in a process of its own. next
@@ -298,15 +334,7 @@ func childProcessIn(t *testing.T, attr *syscall.SysProcAttr, role string, args .
 }
 
 // childRoles are what TestChildProcess does when it runs as a child.
-var childRoles = map[string]func(args []string) error{
-	"hold-directory": func(args []string) error {
-		if _, err := openDirectory(markerOptions(args[0])); err != nil {
-			return err
-		}
-		fmt.Println("> held")
-		select {}
-	},
-}
+var childRoles = map[string]func(args []string) error{}
 
 func TestChildProcess(t *testing.T) {
 	role := childRoles[os.Getenv("QUORUMLOCK_TEST_CHILD")]
@@ -331,7 +359,7 @@ func TestDirectoryNameIsSynced(t *testing.T) {
 		return real(dir)
 	}
 	root := t.TempDir()
-	o := Config{Dir: filepath.Join(root, "a", "b"), ReplicaID: 1, Cluster: "c", Members: map[uint64]string{1: "127.0.0.1:1"}}
+	o := dirConfig{Dir: filepath.Join(root, "a", "b"), ReplicaID: 1, Cluster: "c", Members: map[uint64]string{1: "127.0.0.1:1"}}
 	d, err := openDirectory(o)
 	require.NoError(t, err)
 	unlockFile(d.lock)

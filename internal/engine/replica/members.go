@@ -72,7 +72,7 @@ func (s *shard) Change(ctx context.Context, configChangeID uint64, c raft.Change
 	var (
 		state      *dragonboat.RequestState
 		err        error
-		nodeHostID = hostID(r.dir.identity.Cluster, c.Replica)
+		nodeHostID = hostID(r.self.Cluster, c.Replica)
 	)
 	switch c.Kind {
 	case raft.AddMember:
@@ -268,12 +268,12 @@ func (r *Replica) handleOwnRemoval(rejection *peer.Rejection) {
 	if done {
 		return
 	}
-	err := r.dir.removedError()
+	err := r.dir.RemovedError()
 	if rejection != nil {
 		err = fmt.Errorf("%w (%w)", err, rejection)
 	}
 	r.reportFailure(err)
-	if err := r.dir.markRemoved(); err != nil {
+	if err := r.dir.MarkRemoved(); err != nil {
 		r.logger.Error("cannot record that this replica was removed", "err", err)
 	}
 }

@@ -5,13 +5,10 @@ import (
 	"time"
 )
 
-// awaitMetadataWrites blocks while a metadata file is being written. It acquires the mutex that each write holds. The
-// results of the two calls are unused: each is made only because it takes such a mutex.
+// awaitMetadataWrites blocks while a metadata file is being written.
 func (r *Replica) awaitMetadataWrites() {
-	r.registry.store.Removed(r.id)  // takes the store's mutex, held while the peer store is written
-	r.dir.discoveryStateIfCurrent() // takes r.dir.mu, held while the manifest is written
-	r.dir.bootHistoryMu.Lock()      // held while the boot history is written
-	defer r.dir.bootHistoryMu.Unlock()
+	r.registry.store.Removed(r.id) // takes the store's mutex, held while the peer store is written
+	r.dir.AwaitWrites()
 }
 
 // A lockWaitTimer measures how long a mutex stays held, by waiting for it in a goroutine.

@@ -33,7 +33,7 @@ func (r *Replica) probeBeforeBootstrap(cfg Config) error {
 		switch {
 		case rejection.By == r.id: // By is the rejecter, and here this replica rejected the peer, not the reverse
 		case rejection.Code == peer.CodeRemoved:
-			return fmt.Errorf("%w (%w)", r.dir.removedError(), rejection)
+			return fmt.Errorf("%w (%w)", r.dir.RemovedError(), rejection)
 		case rejection.Code == peer.CodeWrongOrStaleDisk:
 			return r.lostStateError(rejection)
 		case r.isWrongReplica(rejection, accepted):
@@ -46,7 +46,7 @@ func (r *Replica) probeBeforeBootstrap(cfg Config) error {
 	for _, rejection := range wrongReplicas {
 		// A responder that is an initial member and does not participate yet may itself have been given the wrong ID.
 		// Such a responder is ignored, unless at least half of the initial members' addresses are affected.
-		if r.dir.identity.InitialMembers[rejection.By] == "" || rejection.Bootstrapped || 2*len(wrongReplicas) >= len(r.dir.identity.InitialMembers) {
+		if r.dir.InitialMembers()[rejection.By] == "" || rejection.Bootstrapped || 2*len(wrongReplicas) >= len(r.dir.InitialMembers()) {
 			return r.wrongReplicaError(rejection)
 		}
 	}
@@ -59,7 +59,7 @@ func (r *Replica) probeBeforeBootstrap(cfg Config) error {
 func (r *Replica) reprobeInitialMembers() error {
 	accepted, rejections := r.handshake(context.Background(), r.otherInitialMembers())
 	for _, rejection := range rejections {
-		if r.isWrongReplica(rejection, accepted) && r.dir.identity.InitialMembers[rejection.By] == "" {
+		if r.isWrongReplica(rejection, accepted) && r.dir.InitialMembers()[rejection.By] == "" {
 			return r.wrongReplicaError(rejection)
 		}
 	}
@@ -84,27 +84,27 @@ func (r *Replica) isWrongReplica(rejection *peer.Rejection, accepted []uint64) b
 // another initial member's address. Either the addresses are wrong, or the cluster was bootstrapped long ago.
 // Bootstrapping again with members that have all left would create a second cluster with the same name.
 func (r *Replica) wrongReplicaError(rejection *peer.Rejection) error {
-	if r.dir.identity.InitialMembers[rejection.By] != "" {
+	if r.dir.InitialMembers()[rejection.By] != "" {
 		return fmt.Errorf("%w: %w. An initial member of cluster %q answers at the address listed for a different member: Members %s has wrong addresses",
-			ErrMembers, rejection, r.dir.identity.Cluster, formatAddresses(r.dir.identity.InitialMembers))
+			ErrMembers, rejection, r.self.Cluster, formatAddresses(r.dir.InitialMembers()))
 	}
 	return fmt.Errorf("%w: %w. A replica that was added later answers at an initial member's address: cluster %q was bootstrapped already, and Members %v "+
 		"is out of date. To join the cluster, call AddReplica on a member with an id that was never used, "+
-		"and then start a replica with that id, Options.Join and an empty directory", ErrMembers, rejection, r.dir.identity.Cluster, sortedIDs(r.dir.identity.InitialMembers))
+		"and then start a replica with that id, Options.Join and an empty directory", ErrMembers, rejection, r.self.Cluster, r.self.Members)
 }
 
 // lostStateError returns the error, with repair instructions, for a replica whose directory was wiped or rolled back.
 func (r *Replica) lostStateError(rejection *peer.Rejection) error {
 	if r.deployment == raft.WithPeers {
 		return fmt.Errorf("%w: %w. If another process runs as replica %d, stop this one. If none does, empty %s and restart: "+
-			"it then joins under a new id", ErrWiped, rejection, r.id, r.dir.path)
+			"it then joins under a new id", ErrWiped, rejection, r.id, r.dir.Path())
 	}
-	id := max(rejection.NextID, r.registry.store.NextID(append(sortedIDs(r.dir.identity.InitialMembers), r.id)...))
+	id := max(rejection.NextID, r.registry.store.NextID(append([]uint64{r.id}, r.self.Members...)...))
 	return fmt.Errorf("%w: %w. If the disk of replica %d is lost, retire that id: start this process with an empty directory, the new id %d and Join "+
 		"(%s), and run `%s` with QUORUMLOCK_URL set to the dashboard of a replica that works (and QUORUMLOCK_HEADER to the HTTP header line that carries the dashboard's access token), or call Admin.ReplaceReplica there. "+
 		"With Options.Peers the replacement is automatic. If the disk is not lost, mount it at %s again, but never an older image of it. If another process runs as "+
 		"replica %[3]d, this one was started by mistake: stop it, or call AddReplica and then start it with Join, an empty directory and an id of its own",
-		ErrWiped, rejection, r.id, id, errs.ShellQuote(fmt.Sprintf("QUORUMLOCK_JOIN=%d=%s", id, r.self.Address)), errs.ReplaceCommand(r.id, id, r.self.Address), r.dir.path)
+		ErrWiped, rejection, r.id, id, errs.ShellQuote(fmt.Sprintf("QUORUMLOCK_JOIN=%d=%s", id, r.self.Address)), errs.ReplaceCommand(r.id, id, r.self.Address), r.dir.Path())
 }
 
 // handleRejection is called when a peer rejects this replica. It reports each kind of fatal rejection once.
@@ -144,7 +144,7 @@ func (r *Replica) evaluateRejection(rejection *peer.Rejection) error {
 		if r.failure == nil {
 			r.failure = r.lostStateError(rejection)
 			r.workers.Go(func() {
-				if err := r.dir.recordRejection(r.failure); err != nil {
+				if err := r.dir.RecordRejection(r.failure); err != nil {
 					r.logger.Error("cannot record that this replica was refused", "err", err)
 				}
 			})

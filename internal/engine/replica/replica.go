@@ -83,7 +83,7 @@ var _ raft.Host = (*Replica)(nil)
 // ErrMembers, ErrGroups, ErrWiped, raft.ErrRemoved or cfg.RestoreErr, or are network errors.
 func Open(cfg Config, machines []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
 	processReporters.installLoggers()
-	dir, err := openDirectory(cfg)
+	dir, err := openDirectory(cfg.dirConfig())
 	if err != nil {
 		return nil, raft.Identity{}, err
 	}
@@ -92,20 +92,16 @@ func Open(cfg Config, machines []raft.StateMachine, ev raft.Events) (raft.Host, 
 		_ = r.Close()
 		return nil, raft.Identity{}, err
 	}
-	// Replaces lists the former members at this replica's address. It is set only if the replica joined by discovery,
-	// that is, obtained its ID from the replicas at the addresses in Options.Peers. The stored discovery state is
-	// ignored if it names another replica ID or disk ID than the directory has now.
-	id := raft.Identity{Epoch: r.self.Epoch, DiskID: r.self.DiskID, Backup: dir.identity.Backup,
-		Initial: !dir.identity.Joined, Replaces: dir.discoveryStateIfCurrent().Replaces}
+	id := raft.Identity{Epoch: r.self.Epoch, DiskID: r.self.DiskID, Initial: !dir.Joined()}
+	id.Backup, id.Replaces = dir.Origin()
 	if r.self.BootstrapID != "" { // the cluster was bootstrapped from Options.Peers
 		id.CommonFeatureLevel = min(levelForDiscovery, cfg.Level)
 	}
 	return r, id, nil
 }
 
-// levelForDiscovery is the feature level (version of the log format) of the first release with discovery, by which
-// replicas bootstrap or join a cluster from Options.Peers. Every member of a cluster that was bootstrapped by discovery
-// therefore supports this level.
+// levelForDiscovery is the feature level of the first release with Options.Peers. Every member of a cluster that was
+// bootstrapped from that option supports it.
 const levelForDiscovery = 10
 
 func newReplica(cfg Config, dir *directory, machines []raft.StateMachine, ev raft.Events) *Replica {
@@ -248,10 +244,13 @@ func (r *Replica) shutdown() error {
 	for _, s := range r.shards {
 		s.fsm.shutdown()
 	}
-	if r.shouldDiscardDirectory() {
-		failures = append(failures, r.dir.discardRejected())
+	r.mu.Lock()
+	rejected := r.failure != nil || r.removed || r.bootstrap.conflictReported
+	r.mu.Unlock()
+	if rejected && r.peers != nil && len(r.peers.PeerEpochs()) == 0 { // no handshake has succeeded, so no message has passed
+		failures = append(failures, r.dir.DiscardFirstBoot())
 	}
-	r.dir.release()
+	r.dir.Release()
 	// Dragonboat's global metrics keep the first replica of the process reachable forever. Drop the callbacks, which
 	// would also keep the quorumlock.Node that owns this replica, and all its lock state, in memory.
 	r.mu.Lock()

@@ -34,9 +34,8 @@ const (
 	maxDescriptorBackoff = time.Second
 )
 
-// snapshotParentDirPattern matches the name of the directory that holds a replica's snapshots, each in a subdirectory
-// that matches snapshotDirPattern. If that directory is missing, dragonboat stops the process without logging the
-// reason.
+// snapshotParentDirPattern matches the name of the directory that holds a replica's snapshots. If it is missing,
+// dragonboat stops the process without logging the reason.
 var snapshotParentDirPattern = regexp.MustCompile(`^snapshot-\d+-\d+$`)
 
 // retry runs call, an operation on name, until it no longer fails for lack of a file descriptor. While the replica
@@ -110,35 +109,27 @@ func (r *retryFS) OpenForAppend(name string) (vfs.File, error) {
 // RemoveAll implements vfs.FS.
 func (r *retryFS) RemoveAll(name string) error {
 	return r.retry(name, func() error {
-		if err := r.removePendingSnapshotData(name); err != nil {
+		if err := removePendingSnapshot(r.FS, name); err != nil {
 			return err
 		}
 		return r.FS.RemoveAll(name)
 	})
 }
 
-// removePendingSnapshotData removes the snapshot's data file from dir if dir still has the flag file that marks it as
+// removePendingSnapshot removes the snapshot's data file from dir if dir still has the flag file that marks it as
 // pending (possibly not recorded in the log). If the flag were removed first, a crash could leave an unflagged snapshot
 // that the log does not record, and the next start would conclude that the log is damaged.
-func (r *retryFS) removePendingSnapshotData(dir string) error {
+func removePendingSnapshot(files vfs.FS, dir string) error {
 	if !snapshotDirPattern.MatchString(filepath.Base(dir)) {
 		return nil
 	}
-	if _, err := r.FS.Stat(filepath.Join(dir, snapshotPendingFlag)); errors.Is(err, fs.ErrNotExist) {
+	if _, err := files.Stat(filepath.Join(dir, snapshotPendingFlag)); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err := r.FS.RemoveAll(snapshotFile(dir)); err != nil {
-		return err
+	if err := files.RemoveAll(snapshotFile(dir)); err != nil || runtime.GOOS == "windows" {
+		return err // on Windows dragonboat does not sync directories either
 	}
-	return r.syncDir(dir)
-}
-
-// syncDir syncs the directory dir. It does nothing on Windows, where dragonboat does not sync directories either.
-func (r *retryFS) syncDir(dir string) error {
-	if runtime.GOOS == "windows" {
-		return nil
-	}
-	f, err := r.FS.OpenDir(dir)
+	f, err := files.OpenDir(dir)
 	if err != nil {
 		return err
 	}

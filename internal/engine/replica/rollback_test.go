@@ -204,14 +204,14 @@ func TestMarkerLives(t *testing.T) {
 	begin := func(show bool) peer.BootHistory {
 		d, err := openDirectory(o)
 		require.NoError(t, err)
-		defer d.release()
-		_, err = d.recordBootAndOpenStore()
+		defer d.Release()
+		_, err = d.Boot()
 		require.NoError(t, err)
-		require.NoError(t, d.markBootstrapped())
+		require.NoError(t, d.MarkBootstrapped())
 		require.Equal(t, peer.Boot{Epoch: d.identity.Epoch, Incarnation: d.identity.Incarnation}, d.bootHistory.Boots[len(d.bootHistory.Boots)-1])
 		if show {
-			require.NoError(t, d.markBootPublished())
-			require.NoError(t, d.markBootPublished())
+			require.NoError(t, d.MarkBootPublished())
+			require.NoError(t, d.MarkBootPublished())
 		}
 		return d.bootHistory
 	}
@@ -261,9 +261,9 @@ func TestMarkerLives(t *testing.T) {
 		require.NoError(t, os.WriteFile(filepath.Join(o.Dir, bootHistoryName), []byte(content), 0o600))
 		d, err := openDirectory(o)
 		require.NoError(t, err, what)
-		_, err = d.recordBootAndOpenStore()
+		_, err = d.Boot()
 		require.ErrorIs(t, err, ErrDirectory, what)
 		require.ErrorContains(t, err, bootHistoryName, what)
-		d.release()
+		d.Release()
 	}
 }

@@ -98,19 +98,25 @@ func readSnapshotHeader(r io.Reader) (raftpb.SnapshotHeader, error) {
 	if size > snapshotHeaderSize-8 {
 		return header, fmt.Errorf("%w: its header is too long", errSnapshotDamaged)
 	}
-	if err := recoverCodecPanic(func() error { return header.Unmarshal(raw[8 : 8+size]) }); err != nil {
+	if err := unmarshal(&header, raw[8:8+size]); err != nil {
 		return header, fmt.Errorf("%w: its header: %w", errSnapshotDamaged, err)
 	}
 	plain := header
 	plain.HeaderChecksum = nil
-	var b []byte
-	if err := recoverCodecPanic(func() (err error) { b, err = plain.Marshal(); return err }); err != nil {
-		return header, fmt.Errorf("%w: its header: %w", errSnapshotDamaged, err)
-	}
-	if !bytes.Equal(crc(b), header.HeaderChecksum) {
+	if b, err := plain.Marshal(); err != nil || !bytes.Equal(crc(b), header.HeaderChecksum) {
 		return header, fmt.Errorf("%w: the checksum of its header is wrong", errSnapshotDamaged)
 	}
 	return header, nil
+}
+
+// unmarshal decodes raw into v. Dragonboat's decoders panic on some damaged input.
+func unmarshal(v raftpb.Unmarshaler, raw []byte) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("quorumlock: decode: %v", p)
+		}
+	}()
+	return v.Unmarshal(raw)
 }
 
 // sumBlocks verifies the checksum of each block, and returns the checksum of these checksums.

@@ -33,10 +33,12 @@ func (d *directory) snapshotsDir(group raftio.NodeInfo) string {
 		fmt.Sprintf("snapshot-%d-%d", group.ShardID, group.ReplicaID))
 }
 
-// checkLogAndSnapshots verifies that the log is consistent with each group's snapshots. The disk argument is the file
-// system that holds the log. The check runs before the starting replica writes anything, so that a rejected directory
-// can still be repaired.
-func (d *directory) checkLogAndSnapshots(disk vfs.FS) error {
+// CheckEngine verifies that the log on disk is consistent with each group's snapshots in files. Call it before Boot,
+// which writes, so that a rejected directory can still be repaired.
+func (d *directory) CheckEngine(files, disk vfs.FS) error {
+	if d.identity.State == stateBootstrapping {
+		return nil
+	}
 	log, err := raftlog.OpenReadOnly(disk, filepath.Join(d.hostDir(), raftlog.Directory))
 	if err != nil {
 		return d.damageError(err)
@@ -46,13 +48,13 @@ func (d *directory) checkLogAndSnapshots(disk vfs.FS) error {
 		return d.damageError(err)
 	}
 	for i := range max(d.identity.Groups, 1) {
-		group := raftio.NodeInfo{ShardID: shardIDOf(i), ReplicaID: d.identity.Replica}
+		group := raftio.NodeInfo{ShardID: uint64(i + 1), ReplicaID: d.identity.Replica}
 		_, file, err := d.recordedSnapshot(log, group)
 		if err == nil {
-			err = checkWritable(d.snapshotsDir(group))
+			err = checkWritable(files, d.snapshotsDir(group))
 		}
 		if err == nil && file != "" {
-			err = checkWritable(filepath.Dir(file)) // dragonboat empties it after the next snapshot
+			err = checkWritable(files, filepath.Dir(file)) // dragonboat empties it after the next snapshot
 		}
 		if err != nil {
 			return err
@@ -113,7 +115,7 @@ func (d *directory) checkSnapshotDir(dir string, recordedIndex uint64) error {
 	switch raw, err := os.ReadFile(flag); {
 	case err == nil:
 		var pending raftpb.Snapshot
-		if content, ok := parseFlagFile(raw); ok && recoverCodecPanic(func() error { return pending.Unmarshal(content) }) == nil && pending.Index == index {
+		if content, ok := parseFlagFile(raw); ok && unmarshal(&pending, content) == nil && pending.Index == index {
 			return nil
 		}
 		if index == recordedIndex {
@@ -127,7 +129,7 @@ func (d *directory) checkSnapshotDir(dir string, recordedIndex uint64) error {
 	}
 	file := snapshotFile(dir)
 	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
-		return nil // its removal was interrupted: see retryFS.RemoveAll
+		return nil // its removal was interrupted: see removePendingSnapshot
 	}
 	return d.damageError(fmt.Errorf("the log in %s has no record of snapshot %s, so the log is older than the snapshot or was truncated",
 		filepath.Join(d.hostDir(), raftlog.Directory), file))

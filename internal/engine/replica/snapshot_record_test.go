@@ -125,7 +125,7 @@ func newHistory(t *testing.T, change ...func(*Config)) history {
 		if start > 0 {
 			h.snapshot(1, last)
 		}
-		require.NoError(t, h.running[1].host.(*Replica).dir.markBootPublished())
+		require.NoError(t, h.running[1].host.(*Replica).dir.MarkBootPublished())
 		h.close(1)
 		*im = takeImage(t, h.dir)
 	}

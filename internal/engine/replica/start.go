@@ -1,13 +1,13 @@
 package replica
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
 	"net"
-	"os"
 	"slices"
 	"time"
 
@@ -35,19 +35,14 @@ const (
 // opens the listener before it writes anything. No Raft message passes until the directory's manifest records that
 // dragonboat's files are initialized.
 func (r *Replica) start(cfg Config) error {
-	if r.dir.identity.State == stateBootstrapped {
-		if err := r.dir.checkLogAndSnapshots(logDisk(cfg)); err != nil {
-			return err
-		}
+	if err := r.dir.CheckEngine(dragonboatFS, logDisk(cfg)); err != nil {
+		return err
 	}
 	listener, err := cfg.Bind()
 	if err != nil {
 		return err
 	}
-	store, err := r.dir.recordBootAndOpenStore() // the store holds what is known about the peers
-	if err == nil && r.dir.identity.State == stateBootstrapping {
-		err = r.recordInitialDiskIDs(store)
-	}
+	store, err := r.dir.Boot()
 	if err != nil {
 		_ = listener.Close()
 		return err
@@ -56,7 +51,7 @@ func (r *Replica) start(cfg Config) error {
 	if err := r.checkOwnDiskID(); err != nil {
 		return err
 	}
-	bootstrapping := r.dir.identity.State == stateBootstrapping
+	bootstrapping := !r.self.Bootstrapped
 	if bootstrapping {
 		if err := r.probeBeforeBootstrap(cfg); err != nil {
 			r.failPermanently(err)
@@ -89,14 +84,14 @@ func (r *Replica) run(cfg Config, bootstrapping bool) error {
 	// An initial member must wait until the other replicas agree on the initial members. It also waits after a recent
 	// rejection by a replica that may belong to another cluster. Neither applies with Options.Peers,
 	// because the replicas already agreed when this one obtained its ID.
-	awaitsInitialMembers := bootstrapping && !r.dir.identity.Joined && r.deployment != raft.WithPeers &&
+	awaitsInitialMembers := bootstrapping && !r.dir.Joined() && r.deployment != raft.WithPeers &&
 		(r.bootstrap.recentlyRejectedByUnverifiedPeer() || !r.bootstrap.mayParticipate(0 /* waited */))
 	if !awaitsInitialMembers {
 		if err := r.startParticipating(); err != nil {
 			return err
 		}
 	}
-	r.peers.Announce(slices.Concat(sortedIDs(r.dir.identity.InitialMembers), sortedIDs(cfg.Contacts)), r.registry)
+	r.peers.Announce(slices.Concat(r.self.Members, sortedIDs(cfg.Contacts)), r.registry)
 	r.workers.Go(r.watchMembership)
 	r.workers.Go(r.locateMembers)
 	r.workers.Go(r.livenessReportLoop)
@@ -115,38 +110,19 @@ func (r *Replica) run(cfg Config, bootstrapping bool) error {
 }
 
 func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.Store) {
-	identity := r.dir.identity
 	configured := map[uint64]string{r.id: cfg.Address}
 	maps.Copy(configured, cfg.Members)
-	r.registry = &registry{deployment: cfg.Deployment, membersOption: configured, contactsOption: cfg.Contacts, store: store, storedMembers: identity.InitialMembers, known: make(map[raftio.NodeInfo]string), addressIndex: make(map[uint64]int),
+	r.registry = &registry{deployment: cfg.Deployment, membersOption: configured, contactsOption: cfg.Contacts, store: store, storedMembers: r.dir.InitialMembers(), known: make(map[raftio.NodeInfo]string), addressIndex: make(map[uint64]int),
 		removedFrom: make(map[uint64]bool), membershipChanged: make(chan struct{}, 1), memberAdded: make(chan struct{}, 1)}
 	if r.deployment == raft.WithPeers {
-		// cfg.Contacts normally holds the operator's addresses for a joining replica to dial. With Options.Peers
-		// (addresses without IDs), it holds the addresses at which replicas were just discovered instead.
+		// cfg.Contacts holds the addresses that a Joiner has just discovered, not the operator's.
 		r.registry.peersOption, r.registry.contactsOption, r.registry.discovered = cfg.Peers, nil, maps.Clone(cfg.Contacts)
 	}
 	store.GossipOnlyLatest(cfg.RememberedIDs)
 	r.transport = newRaftTransport(r, &cfg)
-	r.self = peer.Identity{
-		Cluster:         identity.Cluster,
-		Replica:         identity.Replica,
-		DiskID:          identity.diskID(),
-		MembersHash:     identity.membersHash(),
-		Epoch:           identity.Epoch,       // sequence number of this boot (run of the process)
-		Incarnation:     identity.Incarnation, // random ID of this boot
-		History:         r.dir.bootHistory,
-		Address:         cfg.Address,
-		Zone:            cfg.Zone,
-		NoVote:          cfg.NonVoting,
-		Level:           cfg.Level, // highest supported feature level (version of the log format)
-		Groups:          identity.Groups,
-		Bootstrapped:    identity.State == stateBootstrapped,
-		ElectionTimeout: cfg.ElectionTimeout,
-		BootstrapID:     r.dir.discoveryStateIfCurrent().BootstrapID, // set only with Options.Peers
-	}
-	if !identity.Joined {
-		r.self.Members = sortedIDs(identity.InitialMembers)
-	}
+	r.self = r.dir.Identity()
+	r.self.Address, r.self.Zone, r.self.NoVote = cfg.Address, cfg.Zone, cfg.NonVoting
+	r.self.Level, r.self.ElectionTimeout = cfg.Level, cfg.ElectionTimeout
 	r.peers = peer.New(peer.Config{
 		Self:                r.self,
 		Store:               store,
@@ -160,7 +136,7 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 		Authorized:          r.mayExchangeMessages,
 		OnRejected:          r.handleRejection,
 		OnDisconnect:        r.transport.filters.Disconnected,
-		BeforeHello:         func() error { return r.guard.observe(r.dir.markBootPublished()) }, // records on disk that a peer may learn of this boot
+		BeforeHello:         func() error { return r.guard.observe(r.dir.MarkBootPublished()) }, // records on disk that a peer may learn of this boot
 		Logger:              r.logger,
 		Faults:              cfg.Faults,
 
@@ -176,13 +152,13 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 }
 
 func (r *Replica) startHost(cfg Config) error {
-	if err := removeDamagedFlagFiles(r.dir.file(dragonboatDirName), r.logger); err != nil {
-		return err
-	}
-	files, log, err := r.fileSystems(cfg)
+	store := r.logStore(cfg)
+	files, logFiles, err := r.dir.PrepareEngine(dragonboatFS, store.FS, r.logger)
 	if err != nil {
 		return err
 	}
+	store.FS = logFiles
+	var log config.LogDBFactory = store
 	if cfg.WrapFiles != nil {
 		files = cfg.WrapFiles(files)
 	}
@@ -192,7 +168,7 @@ func (r *Replica) startHost(cfg Config) error {
 	conf := config.NodeHostConfig{
 		DeploymentID:        deploymentID(cfg.Cluster),
 		NodeHostID:          hostID(cfg.Cluster, cfg.ReplicaID),
-		NodeHostDir:         r.dir.file(dragonboatDirName),
+		NodeHostDir:         r.dir.EngineDir(),
 		RTTMillisecond:      uint64(r.tick.Milliseconds()),
 		RaftAddress:         cfg.Address,
 		MaxSendQueueSize:    64 << 20,
@@ -206,7 +182,7 @@ func (r *Replica) startHost(cfg Config) error {
 			LogDBFactory:        log,
 			TransportFactory:    r.transport,
 			NodeRegistryFactory: r.registry,
-			FS:                  &retryFS{FS: files, dir: r.dir.file(dragonboatDirName), logger: r.logger},
+			FS:                  &retryFS{FS: files, dir: r.dir.EngineDir(), logger: r.logger},
 		},
 	}
 	if err := conf.Validate(); err != nil {
@@ -227,32 +203,8 @@ func (r *Replica) startHost(cfg Config) error {
 	return nil
 }
 
-// fileSystems returns the file system for dragonboat's files and the factory of its log store. Dragonboat's paths
-// contain the hostname, but with Options.Host a directory may be used under a different hostname. The manifest
-// therefore records the first one as OriginalHostname. If that field is set, the returned file system and factory map
-// the current hostname in paths to the original, and fileSystems deletes dragonboat's record of the hostname.
-func (r *Replica) fileSystems(cfg Config) (vfs.FS, config.LogDBFactory, error) {
-	log := r.logStore(cfg)
-	if r.dir.identity.OriginalHostname == "" {
-		return dragonboatFS, log, nil
-	}
-	hostname, err := os.Hostname() // the same call that dragonboat makes
-	if err != nil {
-		return nil, log, fmt.Errorf("%w: hostname: %w", ErrDirectory, err)
-	}
-	mapped := hostDirFS{FS: dragonboatFS, root: r.dir.file(dragonboatDirName), originalHostname: r.dir.identity.OriginalHostname, currentHostname: hostname}
-	logFiles := mapped
-	logFiles.FS, log.FS = log.FS, &logFiles
-	return &mapped, log, mapped.removeHostnameFile()
-}
-
 // logDisk returns the file system that holds the log.
-func logDisk(cfg Config) vfs.FS {
-	if cfg.Disk != nil {
-		return cfg.Disk
-	}
-	return logFS
-}
+func logDisk(cfg Config) vfs.FS { return cmp.Or(cfg.Disk, logFS) }
 
 func (s *shard) start(cfg Config, bootstrapping bool) error {
 	r := s.r
@@ -268,14 +220,14 @@ func (s *shard) start(cfg Config, bootstrapping bool) error {
 		MaxInMemLogSize:     128 << 20,
 		// A joining replica starts as a non-voter. Dragonboat requires this flag at every later start too, even after a
 		// promotion, which it replays from the log.
-		IsNonVoting: r.dir.identity.Joined,
+		IsNonVoting: r.dir.Joined(),
 	}
 	if err := conf.Validate(); err != nil {
 		return fmt.Errorf("quorumlock: engine: %w", err)
 	}
 	members := make(map[uint64]dragonboat.Target)
 	if bootstrapping {
-		for id := range r.dir.identity.InitialMembers {
+		for id := range r.dir.InitialMembers() {
 			members[id] = hostID(cfg.Cluster, id)
 		}
 	}
@@ -283,13 +235,13 @@ func (s *shard) start(cfg Config, bootstrapping bool) error {
 	s.session = r.host.GetNoOPSession(s.id)
 	snapshot := s.SnapshotIndex() // read before dragonboat can take another snapshot
 	err := catchPanic("start the replica", func() error {
-		return r.host.StartConcurrentReplica(members, bootstrapping && r.dir.identity.Joined, create, conf)
+		return r.host.StartConcurrentReplica(members, bootstrapping && r.dir.Joined(), create, conf)
 	})
 	if err == nil {
 		err = s.dropSnapshottedEntries(snapshot)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %s: %w", ErrDirectory, r.dir.file(dragonboatDirName), err)
+		return fmt.Errorf("%w: %s: %w", ErrDirectory, r.dir.EngineDir(), err)
 	}
 	return nil
 }

@@ -49,11 +49,8 @@ func (s *Stopped) Close() (err error) {
 	if s.log != nil {
 		err = s.log.Close()
 	}
-	s.dir.release()
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrDirectory, err)
-	}
-	return nil
+	s.dir.Release()
+	return dirError(err)
 }
 
 // Cluster returns the name of the replica's cluster.
@@ -63,16 +60,16 @@ func (s *Stopped) Cluster() string { return s.dir.identity.Cluster }
 func (s *Stopped) Groups() int { return len(s.shards) }
 
 // Replay restores m from a group's newest snapshot and applies all later entries, committed or not. It returns the
-// index and the term of the last entry.
-func (s *Stopped) Replay(group int, m raft.StateMachine) (index, term uint64, err error) {
-	index, term, err = s.replay(s.shards[group], m)
+// index and the term of the last entry. payloadOf extracts the command from an entry.
+func (s *Stopped) Replay(group int, m raft.StateMachine, payloadOf func(raftpb.Entry) ([]byte, error)) (index, term uint64, err error) {
+	index, term, err = s.replay(s.shards[group], m, payloadOf)
 	if err != nil {
-		return 0, 0, fmt.Errorf("%w: group %d: %w", ErrDirectory, s.shards[group].ShardID-firstShardID, err)
+		return 0, 0, fmt.Errorf("%w: group %d: %w", ErrDirectory, s.shards[group].ShardID-1, err)
 	}
 	return index, term, nil
 }
 
-func (s *Stopped) replay(shard raftio.NodeInfo, m raft.StateMachine) (index, term uint64, err error) {
+func (s *Stopped) replay(shard raftio.NodeInfo, m raft.StateMachine, payloadOf func(raftpb.Entry) ([]byte, error)) (index, term uint64, err error) {
 	index, file, err := s.dir.recordedSnapshot(s.log, shard)
 	if err != nil {
 		return 0, 0, err
@@ -86,7 +83,7 @@ func (s *Stopped) replay(shard raftio.NodeInfo, m raft.StateMachine) (index, ter
 	if err != nil {
 		return 0, 0, err
 	}
-	index, term, err = replayLog(s.log, shard, index, m)
+	index, term, err = replayLog(s.log, shard, index, m, payloadOf)
 	return index, max(term, ss.Term), err
 }
 
@@ -94,7 +91,7 @@ func (s *Stopped) replay(shard raftio.NodeInfo, m raft.StateMachine) (index, ter
 func openStoppedDirectory(dir string) (*directory, error) {
 	path, err := resolvePath(dir)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrDirectory, err)
+		return nil, dirError(err)
 	}
 	d := &directory{path: path}
 	raw, err := os.ReadFile(d.file(manifestName))
@@ -125,8 +122,14 @@ func openStoppedDirectory(dir string) (*directory, error) {
 
 // openLogReadOnly finds the log below dragonboat's directory and opens it read-only.
 func (d *directory) openLogReadOnly() (*raftlog.Store, error) {
-	dragonboatDir := d.file(dragonboatDirName)
-	found, err := findDirectory(dragonboatDir, raftlog.Directory)
+	dragonboatDir, found := d.EngineDir(), ""
+	err := filepath.WalkDir(dragonboatDir, func(path string, e fs.DirEntry, err error) error {
+		if err == nil && e.IsDir() && e.Name() == raftlog.Directory {
+			found = path
+			return fs.SkipAll
+		}
+		return err
+	})
 	if err == nil && found == "" {
 		err = fmt.Errorf("%s holds no log", dragonboatDir)
 	}
@@ -136,20 +139,8 @@ func (d *directory) openLogReadOnly() (*raftlog.Store, error) {
 	return raftlog.OpenReadOnly(vfs.Default, found)
 }
 
-// findDirectory returns the path of the first directory with the given name below root, or "".
-func findDirectory(root, name string) (found string, err error) {
-	err = filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
-		if err == nil && e.IsDir() && e.Name() == name {
-			found = path
-			return fs.SkipAll
-		}
-		return err
-	})
-	return found, err
-}
-
 // replayLog applies the entries whose index is greater than from, and returns the index and the term of the last entry.
-func replayLog(log *raftlog.Store, shard raftio.NodeInfo, from uint64, m raft.StateMachine) (index, term uint64, err error) {
+func replayLog(log *raftlog.Store, shard raftio.NodeInfo, from uint64, m raft.StateMachine, payloadOf func(raftpb.Entry) ([]byte, error)) (index, term uint64, err error) {
 	index = from
 	state, err := log.ReadRaftState(shard.ShardID, shard.ReplicaID, index)
 	switch {
@@ -161,7 +152,7 @@ func replayLog(log *raftlog.Store, shard raftio.NodeInfo, from uint64, m raft.St
 		return 0, 0, fmt.Errorf("entry %d is missing", index+1)
 	}
 	for {
-		entries, _, err := log.IterateEntries(nil /* entries */, 0 /* size */, shard.ShardID, shard.ReplicaID, index+1, math.MaxUint64, maxEntrySize)
+		entries, _, err := log.IterateEntries(nil /* entries */, 0 /* size */, shard.ShardID, shard.ReplicaID, index+1, math.MaxUint64, raftlog.MaxReadBytes)
 		if err != nil || len(entries) == 0 {
 			return index, term, err
 		}
@@ -179,9 +170,9 @@ func replayLog(log *raftlog.Store, shard raftio.NodeInfo, from uint64, m raft.St
 	}
 }
 
-// payloadOf returns the proposed command in e, or nil for dragonboat's internal entries. It strips the proposal ID by
+// PayloadOf returns the proposed command in e, or nil for dragonboat's internal entries. It strips the proposal ID by
 // which the proposer recognized its entry.
-func payloadOf(e raftpb.Entry) ([]byte, error) {
+func PayloadOf(e raftpb.Entry) ([]byte, error) {
 	switch {
 	case e.Type == raftpb.ConfigChangeEntry || e.Type == raftpb.MetadataEntry || len(e.Cmd) == 0:
 		return nil, nil

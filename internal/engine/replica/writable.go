@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+
+	"github.com/lni/vfs"
 )
 
 // probeName looks like an unfinished snapshot, so that dragonboat removes a probe directory left behind by a crash.
@@ -12,14 +14,14 @@ const probeName = "snapshot-0-0.generating"
 
 // checkWritable returns an error if dir exists but dragonboat could not create or remove a snapshot in it. Dragonboat
 // would notice only at the next snapshot, possibly days later, and stop the process.
-func checkWritable(dir string) error {
-	if _, err := dragonboatFS.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+func checkWritable(files vfs.FS, dir string) error {
+	if _, err := files.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return nil // dragonboat creates it during Open
 	}
 	probe := filepath.Join(dir, probeName)
-	err := dragonboatFS.MkdirAll(probe, 0o755)
+	err := files.MkdirAll(probe, 0o755)
 	if err == nil {
-		err = dragonboatFS.Remove(probe)
+		err = files.Remove(probe)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %s is not writable: %w. It needs free space, and this process's user must be allowed to write to it",
