@@ -6,7 +6,7 @@ import (
 	"io"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
-	"github.com/quorumlock/quorumlock/internal/engine/replica"
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 )
 
 // InspectBackup reads a whole backup from r and describes it. It returns an error matching ErrBackup if the data is not
@@ -19,16 +19,16 @@ func InspectBackup(r io.Reader) (BackupInfo, error) {
 }
 
 // A DirectoryInfo describes the directory of a replica.
-type DirectoryInfo = replica.DirectoryInfo
+type DirectoryInfo = datadir.DirectoryInfo
 
 // A GroupInfo describes the log of one Raft group in a directory.
-type GroupInfo = replica.GroupInfo
+type GroupInfo = datadir.GroupInfo
 
 // InspectDirectory describes the directory of a stopped replica. It verifies the files as [Open] would. It writes only
 // to the file that locks the directory against other processes, and also works on a read-only directory.
 //
 // It returns an error matching ErrDirectory if dir is not a replica's directory, is in use or is corrupt.
-func InspectDirectory(dir string) (DirectoryInfo, error) { return replica.InspectDirectory(dir) }
+func InspectDirectory(dir string) (DirectoryInfo, error) { return datadir.Inspect(dir) }
 
 // BackupDirectory writes a backup from the directory of a stopped replica. Use it when the cluster has lost its quorum.
 // In the directory, it writes only to the file that locks the directory.
@@ -41,7 +41,7 @@ func InspectDirectory(dir string) (DirectoryInfo, error) { return replica.Inspec
 // It returns an error matching ErrDirectory if dir is not a replica's directory, is in use or is corrupt; ErrFormat if
 // a newer version wrote it; or the error of w.
 func BackupDirectory(dir string, w io.Writer) error {
-	s, err := replica.OpenStopped(dir)
+	s, err := datadir.OpenStopped(dir)
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/benbjohnson/clock"
 
 	"github.com/quorumlock/quorumlock/internal/boottime"
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
@@ -291,13 +292,13 @@ func (o *Options) validate(errorf func(string, ...any)) {
 func (o *Options) checkReplica(errorf func(string, ...any)) {
 	if len(o.Peers) > 0 {
 		o.checkPeers(errorf)
-		o.ReplicaID = cmp.Or(o.overrides.StoredID, replica.StoredID(o.Dir))
+		o.ReplicaID = cmp.Or(o.overrides.StoredID, datadir.StoredID(o.Dir))
 	} else if o.ReplicaID == 0 {
 		errorf("Peers is empty and ReplicaID is 0: set Peers to the addresses of all replicas or, to manage the members yourself, " +
 			"ReplicaID to a positive number that is unique in the cluster. Identical instances need only Discover. " +
 			"To try a single replica, Open(Dev()) needs no options")
 	}
-	if o.ReplicaID >= sessions.FirstClient && !replica.Exists(o.Dir) {
+	if o.ReplicaID >= sessions.FirstClient && !datadir.Exists(o.Dir) {
 		errorf("ReplicaID is %d: must be below 2^32, since IDs from 2^32 up are reserved for clients. "+
 			"Such an ID is accepted only for a replica that already exists, and Dir %q contains no replica", o.ReplicaID, o.Dir)
 	}

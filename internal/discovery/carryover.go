@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
-	"github.com/quorumlock/quorumlock/internal/engine/replica"
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 )
 
 // A Client has the hooks by which a founding or a restart reaches the program's locks. They must not call the Instance.
@@ -39,7 +39,7 @@ func (in *Instance) collectCarryover(ctx context.Context, grace time.Duration) (
 	}
 	c := new(backup.Carryover)
 	err := in.dir.use(ctx, func(path string) error {
-		if replica.StoredID(path) == 0 {
+		if datadir.StoredID(path) == 0 {
 			return nil
 		}
 		if err := c.AddDirectory(path, grace, in.Discovery.MinGrace()); err != nil { // no guarantee depends on it

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
-	"github.com/quorumlock/quorumlock/internal/engine/replica"
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
@@ -25,14 +25,14 @@ type directory struct {
 
 	sem  chan struct{} // held while a replica runs in the subdirectory, and while that is read or removed; guards the fields below
 	path string
-	lock *replica.DirLock // nil if it was lost
+	lock *datadir.DirLock // nil if it was lost
 
 	locked atomic.Pointer[lockedDir] // for those who cannot wait for sem
 }
 
 type lockedDir struct {
 	path string
-	lock *replica.DirLock
+	lock *datadir.DirLock
 }
 
 // openDirectory locks the directory at path, or a new temporary one if path is "".
@@ -66,7 +66,7 @@ func (d *directory) create() error {
 		if err := d.createTemporary(); err != nil {
 			return d.tempError(err)
 		}
-	case replica.StoredID(d.path) != 0:
+	case datadir.StoredID(d.path) != 0:
 		return fmt.Errorf("%w: %s belongs to a replica that was started with Peers or Members, whose cluster Discover cannot continue: "+
 			"leave Dir empty, or choose another", errs.ErrDirectory, d.path)
 	default:
@@ -106,7 +106,7 @@ func (d *directory) ensureLocked() (err error) {
 	}
 	if d.lock == nil || !d.lock.Held() {
 		d.unlock()
-		if d.lock, err = replica.Lock(d.path); err == nil {
+		if d.lock, err = datadir.Lock(d.path); err == nil {
 			d.locked.Store(&lockedDir{d.path, d.lock})
 		}
 	}

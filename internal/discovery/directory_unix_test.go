@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/engine/replica"
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
@@ -29,7 +29,7 @@ func openSharedTemp(t *testing.T) *directory {
 func requireCanHostIn(t *testing.T, d *directory) {
 	t.Helper()
 	require.NoError(t, d.useEmpty(t.Context(), func(string) error { return d.checkReplica() }))
-	_, err := replica.Lock(d.path)
+	_, err := datadir.Lock(d.path)
 	require.ErrorContains(t, err, "is in use")
 }
 
@@ -47,7 +47,7 @@ func TestDirectoryReplacesItsLockFile(t *testing.T) {
 	d := openSharedTemp(t)
 	require.NoError(t, os.Remove(filepath.Join(d.path, "LOCK")))
 	require.NoError(t, d.checkReplica())
-	_, err := replica.Lock(d.path)
+	_, err := datadir.Lock(d.path)
 	require.ErrorContains(t, err, "is in use")
 }
 

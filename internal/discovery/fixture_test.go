@@ -16,6 +16,7 @@ import (
 	"github.com/benbjohnson/clock"
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/testing/simnet"
@@ -223,7 +224,7 @@ func (in *testInstance) openReplica(cfg ReplicaConfig) (Replica, error) {
 		return nil, err
 	}
 	in.opened <- r
-	manifest, _ := replica.Paths(cfg.Engine.Dir)
+	manifest, _ := datadir.Paths(cfg.Engine.Dir)
 	return r, os.WriteFile(manifest, nil, 0o600)
 }
 

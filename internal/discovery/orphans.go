@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/engine/replica"
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 )
 
 // An orphan is the temporary directory of a process that was killed.
@@ -36,7 +36,7 @@ func removeOrphans(parent string) {
 		if changedWithin(path, time.Minute) || changedWithin(filepath.Join(path, recordName), orphanLifetime) {
 			continue
 		}
-		if lock, err := replica.Lock(path); err == nil {
+		if lock, err := datadir.Lock(path); err == nil {
 			lock.Unlock()
 			_ = os.RemoveAll(path)
 		}
@@ -62,7 +62,7 @@ func (d *directory) adoptOrphan(o owner) {
 		if readRecord(path, o) == nil {
 			continue
 		}
-		if lock, err := replica.Lock(path); err == nil {
+		if lock, err := datadir.Lock(path); err == nil {
 			if d.unlock(); isOwnDir(d.path) {
 				_ = os.RemoveAll(d.path) // or removeOrphans will
 			}

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/engine/replica"
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 )
 
 const (
@@ -97,7 +97,7 @@ func stampPaths(dir, version string) (present, next string) {
 
 // manifestVersion changes when the replica in dir starts, or is replaced by a copy.
 func manifestVersion(dir string) string {
-	manifest, engine := replica.Paths(dir)
+	manifest, engine := datadir.Paths(dir)
 	return fileVersion(manifest) + fileVersion(engine)
 }
 

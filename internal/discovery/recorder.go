@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/engine/replica"
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 )
 
 // A recorder keeps the record of an instance up to date.
@@ -33,7 +33,7 @@ func (in *Instance) loadRecord(address string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	r := in.dir.inherit(in.owner(address))
-	if dir := in.dir.lockedPath(); (r == nil || r.Replica == nil) && dir != "" && replica.Exists(filepath.Join(dir, replicaDirName)) {
+	if dir := in.dir.lockedPath(); (r == nil || r.Replica == nil) && dir != "" && datadir.Exists(filepath.Join(dir, replicaDirName)) {
 		in.Log.Info(notResuming, "why", "it had stopped or was copied, or the machine's boot, Address, Cluster or Groups has changed")
 	}
 	if r == nil {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/engine/replica"
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
@@ -58,7 +58,7 @@ func (c *Carryover) AddBackup(r io.Reader, grace, minGrace time.Duration) error 
 
 // AddDirectory is like AddBackup for the directory of a stopped replica.
 func (c *Carryover) AddDirectory(dir string, grace, minGrace time.Duration) error {
-	s, err := replica.OpenStopped(dir)
+	s, err := datadir.OpenStopped(dir)
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
@@ -80,7 +81,7 @@ func (cw contextWriter) Write(p []byte) (int, error) {
 }
 
 // WriteStopped writes a backup from the directory of a stopped replica.
-func WriteStopped(s *replica.Stopped, w io.Writer) error {
+func WriteStopped(s *datadir.Stopped, w io.Writer) error {
 	if s.Groups() == 0 {
 		return fmt.Errorf("%w: the log is empty", errs.ErrDirectory)
 	}

@@ -2,8 +2,10 @@ package replica
 
 import (
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
@@ -49,3 +51,5 @@ func formatAddresses(addresses map[uint64]string) string {
 	}
 	return "{" + strings.Join(list, ", ") + "}"
 }
+
+func sortedIDs(members map[uint64]string) []uint64 { return slices.Sorted(maps.Keys(members)) }

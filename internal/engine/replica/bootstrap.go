@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
@@ -216,11 +217,11 @@ func (r *Replica) startParticipating() error {
 func (b *bootstrap) conflictError(rejection *peer.Rejection, all []*peer.Rejection) error {
 	remedy := "correct the wrong options and restart those replicas; empty the directory of a replica that was started by mistake"
 	if rejection.Code == peer.CodeGroupCountMismatch {
-		return fmt.Errorf("%w: %w. All replicas need the same Options.Groups: %s", ErrGroups, rejection, remedy)
+		return fmt.Errorf("%w: %w. All replicas need the same Options.Groups: %s", errs.ErrGroups, rejection, remedy)
 	}
 	own := b.self.Members
 	return fmt.Errorf("%w: %w. This one, replica %d, has Members %v; %s. All initial members need the same Members (and the same Options.Restore, or none) from their first start on: %s%s",
-		ErrMembers, rejection, b.self.Replica, own, compareMembers(rejectersWithSameReason(rejection, all), own, rejection.Members), remedy, addReplicaHint(own, rejection))
+		errs.ErrMembers, rejection, b.self.Replica, own, compareMembers(rejectersWithSameReason(rejection, all), own, rejection.Members), remedy, addReplicaHint(own, rejection))
 }
 
 // compareMembers describes the difference between two member lists: own is this replica's, and other is the one that

@@ -7,6 +7,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
@@ -84,8 +85,8 @@ func (c *Config) Bind() (l net.Listener, err error) {
 // Network returns the network on which the replica dials.
 func (c *Config) Network() peer.Network { return peer.Network{Dial: c.Dial, Lookup: c.Lookup} }
 
-func (c *Config) dirConfig() dirConfig {
-	return dirConfig{
+func (c *Config) dirConfig() datadir.Config {
+	return datadir.Config{
 		Deployment: c.Deployment, Dir: c.Dir, Cluster: c.Cluster, Host: c.Host, ReplicaID: c.ReplicaID, DiskID: c.DiskID,
 		Members: c.Members, Join: c.Join, Groups: c.Groups, Restore: c.Restore, BackupChecksum: c.BackupChecksum, RestoreErr: c.RestoreErr,
 	}

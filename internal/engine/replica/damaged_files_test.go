@@ -9,7 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -36,19 +38,19 @@ func testEachFileDamaged(t *testing.T) {
 	try := func(what, file string, damaged image, refuses bool) {
 		what = file + " " + what
 		damaged.put(t, h.dir)
-		_, inspected := InspectDirectory(h.dir)
+		_, inspected := datadir.Inspect(h.dir)
 		if !refuses {
 			require.NoError(t, inspected, what)
 			h.opensWhole(what)
 			return
 		}
-		require.ErrorIs(t, inspected, ErrDirectory, what)
+		require.ErrorIs(t, inspected, errs.ErrDirectory, what)
 		_, err := h.tryOpen(1)
 		if path.Base(file) == logStampName && strings.HasSuffix(what, "older") {
-			require.ErrorIs(t, err, ErrWiped, what)
+			require.ErrorIs(t, err, errs.ErrWiped, what)
 			file = dragonboatDirName
 		} else {
-			require.ErrorIs(t, err, ErrDirectory, what)
+			require.ErrorIs(t, err, errs.ErrDirectory, what)
 		}
 		require.ErrorContains(t, err, path.Base(file), what)
 		require.Regexp(t, "[Rr]estore th|delete that", err.Error(), what)

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sys/unix"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -94,7 +94,7 @@ func childFewToOpen(args []string) error {
 		e, err := childReplica(args[0], args[1], newListMachine(), nil)
 		give()
 		if err != nil {
-			if !errors.Is(err, ErrDirectory) || !strings.Contains(err.Error(), syscall.EMFILE.Error()) {
+			if !errors.Is(err, errs.ErrDirectory) || !strings.Contains(err.Error(), syscall.EMFILE.Error()) {
 				return err
 			}
 			fmt.Println("> refused", n)
@@ -271,19 +271,4 @@ func TestReplicaReceivesSnapshotWithFewDescriptors(t *testing.T) {
 	require.Equal(t, fmt.Sprint("has before the end: ", slices.Index(c.running[1].snapshotOfList(), "end")), next())
 	require.Equal(t, "ended", next())
 	t.Log(missed)
-}
-
-// A directory that was given back can be had at once, although a process that is being
-// started by another part of the program has a copy of what locked it.
-func TestDirectoryIsFreeWhileAProcessStarts(t *testing.T) {
-	o := used(t)
-	d, err := openDirectory(o)
-	require.NoError(t, err)
-	inherited, err := unix.Dup(int(d.lock.Fd()))
-	require.NoError(t, err)
-	defer func() { require.NoError(t, unix.Close(inherited)) }()
-	d.Release()
-	d, err = openDirectory(o)
-	require.NoError(t, err)
-	d.Release()
 }

@@ -147,27 +147,3 @@ func (r *Replica) PeerReady(ctx context.Context, onConflict func()) bool {
 	all.Wait()
 	return found.Load()
 }
-
-// recordInitialDiskIDs records in the peer store which disk ID belongs to each initial replica ID, as all members
-// confirmed during discovery. It runs before the first handshake, so the bindings do not depend on the log, and a
-// member that is lost before its first handshake is still known by its address. A replica that joined records only its
-// own binding, which is already in the cluster's log. Handshakes compare bindings, so another cluster that uses the
-// same replica ID cannot mistake this replica for its own member.
-func (d *directory) recordInitialDiskIDs(store *peer.Store) error {
-	self, state := d.identity.Replica, d.discoveryStateIfCurrent()
-	bindings := make(map[uint64]peer.DiskID)
-	if state.Replica == self {
-		bindings[self] = state.DiskID
-	}
-	for i, member := range state.InitialMembers {
-		id := uint64(i + 1)
-		if bindings[id] = member.DiskID; id == self {
-			continue
-		}
-		if err := store.AddAddress(id, member.Address, time.Now()); err != nil {
-			return dirError(err)
-		}
-	}
-	_, err := store.Bind(self, bindings)
-	return dirError(err)
-}

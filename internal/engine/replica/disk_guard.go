@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 
 	"github.com/lni/dragonboat/v4/statemachine"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
 // A diskGuard confines a disk failure to a disposable replica. Dragonboat would panic in one of its own goroutines, so
@@ -23,7 +25,7 @@ type diskGuard struct {
 
 // fail ends the replica's part in its cluster.
 func (g *diskGuard) fail(err error) {
-	g.r.failPermanently(fmt.Errorf("%w: %w", ErrDirectory, err))
+	g.r.failPermanently(fmt.Errorf("%w: %w", errs.ErrDirectory, err))
 	g.failed.Store(true)
 }
 

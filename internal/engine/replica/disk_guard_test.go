@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -160,7 +161,7 @@ func playDiskFault(t *testing.T, role string, n int64, fault diskFault) (reached
 	}
 	late, err := c.tryOpen(last)
 	if err != nil {
-		require.ErrorIs(t, err, ErrDirectory)
+		require.ErrorIs(t, err, errs.ErrDirectory)
 		require.Greater(t, count.Load(), n)
 		return true
 	}

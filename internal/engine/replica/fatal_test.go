@@ -32,6 +32,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -166,7 +167,7 @@ func testReplicaDamagedSnapshot(t *testing.T) {
 	} {
 		restore := damageSnapshots(t, c.options[1].Dir, damage)
 		_, err := c.tryOpen(1)
-		require.ErrorIs(t, err, ErrDirectory, name)
+		require.ErrorIs(t, err, errs.ErrDirectory, name)
 		require.ErrorContains(t, err, ".gbsnap", name)
 		restore()
 	}
@@ -179,12 +180,12 @@ func testReplicaDamagedSnapshot(t *testing.T) {
 	require.NoError(t, os.Rename(before1, moved))
 	c.change(1, func(o *Config) { o.Dir = moved })
 	_, err := c.tryOpen(1)
-	require.ErrorIs(t, err, ErrDirectory)
+	require.ErrorIs(t, err, errs.ErrDirectory)
 	require.ErrorContains(t, err, before1)
 	require.NoError(t, os.Symlink(moved, before1)) // no help: the path is resolved
 	c.change(1, func(o *Config) { o.Dir = before1 })
 	_, err = c.tryOpen(1)
-	require.ErrorIs(t, err, ErrDirectory)
+	require.ErrorIs(t, err, errs.ErrDirectory)
 }
 
 // childDamage opens copies of the directory whole, each with one file of the
@@ -212,7 +213,7 @@ func childDamage(args []string) error {
 			case err == nil:
 				fmt.Println("> opened", filepath.Base(path))
 				err = e.Close()
-			case errors.Is(err, ErrDirectory):
+			case errors.Is(err, errs.ErrDirectory):
 				fmt.Println("> refused", filepath.Base(path))
 				err = nil
 			}
@@ -267,7 +268,7 @@ func TestReplicaDamagedEngine(t *testing.T) {
 func childCount(args []string) error {
 	m := newListMachine()
 	e, err := childReplica(args[0], args[1], m, nil)
-	if errors.Is(err, ErrDirectory) {
+	if errors.Is(err, errs.ErrDirectory) {
 		fmt.Println("> refused:", strings.ReplaceAll(err.Error(), "\n", " "))
 		return nil
 	}
@@ -363,7 +364,7 @@ func testReplicaLogOfAnotherStore(t *testing.T) {
 	sum := md5.Sum(other)
 	require.NoError(t, os.WriteFile(flags[0], append(sum[8:], other...), 0o600))
 	_, err = c.tryOpen(1)
-	require.ErrorIs(t, err, ErrDirectory)
+	require.ErrorIs(t, err, errs.ErrDirectory)
 	require.ErrorContains(t, err, "logdb type changed")
 	require.NoError(t, os.WriteFile(flags[0], status, 0o600))
 	c.open(1)

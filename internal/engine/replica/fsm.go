@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync"
 
+	"github.com/lni/dragonboat/v4/raftpb"
 	dragonboat "github.com/lni/dragonboat/v4/statemachine"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
@@ -191,4 +192,20 @@ func (f *fsm) shutdown() {
 	f.mu.Lock()
 	f.machine, f.reporter = nil, nil // frees their memory, since dragonboat's global metrics may keep f reachable
 	f.mu.Unlock()
+}
+
+// PayloadOf returns the proposed command in e, or nil for dragonboat's internal entries. It strips the proposal ID by
+// which the proposer recognized its entry.
+func PayloadOf(e raftpb.Entry) ([]byte, error) {
+	switch {
+	case e.Type == raftpb.ConfigChangeEntry || e.Type == raftpb.MetadataEntry || len(e.Cmd) == 0:
+		return nil, nil
+	case e.Type == raftpb.EncodedEntry && e.Cmd[0] != plainEncoding: // the header byte has version, compression and session bits, all 0 here
+		return nil, fmt.Errorf("entry %d has an unknown encoding, %#x", e.Index, e.Cmd[0])
+	case e.Type == raftpb.EncodedEntry:
+		_, cmd := splitProposalID(e.Cmd[encodingHeaderLen:])
+		return cmd, nil
+	}
+	_, cmd := splitProposalID(e.Cmd)
+	return cmd, nil
 }

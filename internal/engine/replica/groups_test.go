@@ -5,6 +5,8 @@ import (
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
 // The number of groups can neither be changed nor be another one than the others': a
@@ -20,18 +22,18 @@ func testGroupsDiffer(t *testing.T) {
 	c.leader()
 	c.change(3, func(o *Config) { o.Groups = 4 })
 	_, err := c.tryOpen(3)
-	require.ErrorIs(t, err, ErrGroups)
+	require.ErrorIs(t, err, errs.ErrGroups)
 	require.ErrorContains(t, err, "with 2 groups")
 	require.ErrorContains(t, err, "replica 3 with 4")
 
-	c.toldLater(ErrGroups)
+	c.toldLater(errs.ErrGroups)
 	c.close(3)
 
 	c.close(2)
 	before := takeImage(t, c.options[2].Dir)
 	c.change(2, func(o *Config) { o.Groups = 1 })
 	_, err = c.tryOpen(2)
-	require.ErrorIs(t, err, ErrGroups)
+	require.ErrorIs(t, err, errs.ErrGroups)
 	require.ErrorContains(t, err, "Options.Groups is 1")
 	require.ErrorContains(t, err, "bootstrapped with 2")
 	require.Equal(t, before, takeImage(t, c.options[2].Dir), "a refused start changes nothing")

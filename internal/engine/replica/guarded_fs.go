@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/lni/vfs"
+
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 )
 
 // A guardedFS passes the errors of the file system for snapshots to a diskGuard. After a failure it leaves the disk
@@ -64,7 +66,7 @@ func (g guardedFS) Create(name string) (vfs.File, error) {
 
 func (g guardedFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	open := func() (vfs.File, error) { return g.FS.Open(name, opts...) }
-	if name == snapshotFile(filepath.Dir(name)) { // a restarted shard loads it in the background, while others still start
+	if name == datadir.SnapshotFile(filepath.Dir(name)) { // a restarted shard loads it in the background, while others still start
 		return g.openGuarded(0 /* mode */, open)
 	}
 	return g.open(0 /* mode */, open)
@@ -101,7 +103,7 @@ func (g guardedFS) Stat(name string) (fs.FileInfo, error) {
 	if err == nil || !g.guard.started.Load() {
 		return info, err
 	}
-	if size, saved := g.guard.snapshotSizes.Load(snapshotsDirOf(name)); saved && name == snapshotFile(filepath.Dir(name)) {
+	if size, saved := g.guard.snapshotSizes.Load(snapshotsDirOf(name)); saved && name == datadir.SnapshotFile(filepath.Dir(name)) {
 		g.guard.fail(err)
 		return placeholderInfo{size: size.(int64)}, nil
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
 // bindDiskIDs enforces ID bindings from the log. When it returns, they are durable, and peers with a different disk ID
@@ -39,9 +40,9 @@ func (r *Replica) bindDiskIDs(bindings map[uint64][16]byte) error {
 		r.guard.fail(err)
 		return nil
 	case errors.Is(err, fs.ErrNotExist): // same message as in retryFS
-		return fmt.Errorf("%w: %s was removed or unmounted while it was in use: %w", ErrDirectory, r.dir.EngineDir(), err)
+		return fmt.Errorf("%w: %s was removed or unmounted while it was in use: %w", errs.ErrDirectory, r.dir.EngineDir(), err)
 	case err != nil:
-		return fmt.Errorf("%w: %w", ErrDirectory, err)
+		return fmt.Errorf("%w: %w", errs.ErrDirectory, err)
 	}
 	if len(replaced) > 0 {
 		r.logger.Warn("replaced recorded disk IDs with the bindings from the log", "replicas", sortedIDs(replaced))
@@ -67,7 +68,7 @@ func (r *Replica) checkOwnDiskID() error {
 
 func (r *Replica) splitClusterError(err error) error {
 	return fmt.Errorf("%w: %w: the cluster was bootstrapped twice, by two majorities of initial members that could not reach each other, "+
-		"while two processes ran under one id. Keep the replicas of one side, and empty the directories of the other", ErrMembers, err)
+		"while two processes ran under one id. Keep the replicas of one side, and empty the directories of the other", errs.ErrMembers, err)
 }
 
 // failPermanently blocks all of this replica's Raft messages and reports err, through Events.OnFailure or, during

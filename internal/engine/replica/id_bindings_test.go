@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -122,12 +123,12 @@ func testReplicaPairedWithAnother(t *testing.T, way string) {
 		c.proposeUntilCompacted(leader)
 		err := error(nil)
 		if c.running[victim], err = c.tryOpen(victim); err != nil { // refused by a peer's greeting
-			require.ErrorIs(t, err, ErrWiped)
+			require.ErrorIs(t, err, errs.ErrWiped)
 			delete(c.running, victim)
 		}
 	}
 	if r := c.running[victim]; r != nil {
-		require.ErrorIs(t, nextOf(t, r.refused), ErrWiped)
+		require.ErrorIs(t, nextOf(t, r.refused), errs.ErrWiped)
 		if way == "entry" {
 			require.True(t, r.book().AllowsDisk(9, other))
 		}
@@ -143,7 +144,7 @@ func testReplicaPairedWithAnother(t *testing.T, way string) {
 	}
 	if way == "entry" {
 		_, err := c.tryOpen(victim)
-		require.ErrorIs(t, err, ErrWiped, "alone")
+		require.ErrorIs(t, err, errs.ErrWiped, "alone")
 		// The first reason is recorded. It is a peer's if that peer has applied the entry before the leader.
 		require.Regexp(t, "the Raft log binds (this replica|its) id to disk ID 010203", err.Error())
 	}
@@ -158,10 +159,10 @@ func testReplicaAlonePairedWithAnother(t *testing.T) {
 	c := newSimulatedReplicas(t, 1)
 	c.open(1)
 	c.pairAway(1, [16]byte{1, 2, 3})
-	require.ErrorIs(t, nextOf(t, c.running[1].refused), ErrWiped)
+	require.ErrorIs(t, nextOf(t, c.running[1].refused), errs.ErrWiped)
 	c.close(1)
 	_, err := c.tryOpen(1)
-	require.ErrorIs(t, err, ErrWiped)
+	require.ErrorIs(t, err, errs.ErrWiped)
 	require.ErrorContains(t, err, "binds this replica id to disk ID 010203")
 }
 

@@ -3,13 +3,13 @@ package replica
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
@@ -23,7 +23,7 @@ import (
 // restart.
 type Joiner struct {
 	cfg   Config
-	dir   *directory
+	dir   *datadir.Dir
 	peers *peer.Transport
 
 	mu                  sync.Mutex
@@ -38,22 +38,13 @@ type Joiner struct {
 	dialedByCluster atomic.Bool // a replica of a running cluster has dialed this address
 }
 
-// StoredID returns the ID of the replica in dir, or 0 unless it was bootstrapped or removed.
-func StoredID(dir string) uint64 {
-	identity, err := readManifest(dir)
-	if err != nil || identity.State != stateBootstrapped && !identity.Removed {
-		return 0 // openUnused reports the read error, if any
-	}
-	return identity.Replica
-}
-
 // NewJoiner locks cfg.Dir, which must not hold a replica that has participated, and listens at cfg.Listen. The caller
 // must call Close.
 func NewJoiner(cfg Config) (*Joiner, error) {
 	if cfg.RestoreErr != nil && !errors.Is(cfg.RestoreErr, fs.ErrNotExist) { // joining needs no backup
 		return nil, cfg.RestoreErr
 	}
-	dir, err := openUnused(cfg.dirConfig())
+	dir, err := datadir.OpenUnused(cfg.dirConfig())
 	if err != nil {
 		return nil, err
 	}
@@ -77,36 +68,6 @@ func NewJoiner(cfg Config) (*Joiner, error) {
 		CPUStarvationSlack: cfg.SchedulingSlack, // extends timeouts under CPU starvation
 	})
 	return j, nil
-}
-
-func (d *directory) checkUnused(dirConfig) (err error) {
-	switch d.identity, err = readManifest(d.path); {
-	case errors.Is(err, fs.ErrNotExist):
-		return d.checkEmpty()
-	case err != nil:
-		return err
-	case d.identity.State == stateBootstrapped || d.identity.Removed:
-		return fmt.Errorf("%w: another process has just started replica %d in %s", ErrDirectory, d.identity.Replica, d.path)
-	}
-	return nil
-}
-
-// StartDiscovery resumes the discovery state of an earlier start, or creates a new state.
-func (d *directory) StartDiscovery(cluster, address string) error {
-	state := d.discovery
-	if state.Cluster != cluster {
-		state = newDiscoveryState(cluster, address, false /* clusterMayExist */)
-	} else if state.ReplicaIDUsed || !hostport.Same(state.Address, address) {
-		// The directory needs a new disk ID. Either it has run as a replica and has since lost its log, or its address
-		// has changed, so it may be a copy of another process's directory.
-		state = newDiscoveryState(cluster, address, state.ClusterMayExist || state.BootstrapID != "")
-	}
-	if d.identity.Replica != 0 && d.identity.diskID() != state.DiskID {
-		if err := d.discard(); err != nil {
-			return err
-		}
-	}
-	return d.SetDiscovery(state)
 }
 
 // Close closes the listener and unlocks the directory. It is idempotent.

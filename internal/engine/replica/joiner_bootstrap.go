@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
@@ -36,11 +37,11 @@ func (j *Joiner) tryBootstrap(results []probeResult) (raft.Wait, error) {
 		return raft.Wait{}, j.cfg.RestoreErr
 	}
 	state := j.dir.Discovery()
-	members := []initialMember{{j.cfg.Address, state.DiskID}}
+	members := []datadir.InitialMember{{Address: j.cfg.Address, DiskID: state.DiskID}}
 	for _, probe := range results {
-		members = append(members, initialMember{probe.address, probe.DiskID})
+		members = append(members, datadir.InitialMember{Address: probe.address, DiskID: probe.DiskID})
 	}
-	slices.SortFunc(members, func(a, b initialMember) int { return hostport.Compare(a.Address, b.Address) })
+	slices.SortFunc(members, func(a, b datadir.InitialMember) int { return hostport.Compare(a.Address, b.Address) })
 	bootstrapID := j.bootstrapID(members)
 	j.mu.Lock()
 	if j.proposedBootstrapID != bootstrapID || j.allEmptySince.IsZero() {
@@ -105,7 +106,7 @@ func missingAddresses(list, other []string) []string {
 
 // bootstrapID returns a digest of everything that the initial members must agree on. It distinguishes a cluster from an
 // earlier cluster with the same name.
-func (j *Joiner) bootstrapID(members []initialMember) string {
+func (j *Joiner) bootstrapID(members []datadir.InitialMember) string {
 	h := sha256.New()
 	_, _ = fmt.Fprintln(h, j.cfg.Groups, j.cfg.BackupChecksum) // a hash never fails
 	for _, member := range members {
@@ -118,7 +119,7 @@ func (j *Joiner) bootstrapID(members []initialMember) string {
 // one condition: the members common to all sets, including the new one, must form a quorum of the previous set.
 // Otherwise the earlier members, whose directories have since been replaced, may have formed a cluster unnoticed. In
 // that case confirm agrees to nothing, sets ClusterMayExist, and returns no error.
-func (j *Joiner) confirm(bootstrapID string, members []initialMember) error {
+func (j *Joiner) confirm(bootstrapID string, members []datadir.InitialMember) error {
 	state := j.dir.Discovery()
 	var common []peer.DiskID
 	for _, other := range members {
@@ -137,7 +138,7 @@ func (j *Joiner) confirm(bootstrapID string, members []initialMember) error {
 // assignInitialID durably takes the replica ID given by this directory's position among the confirmed members.
 func (j *Joiner) assignInitialID() error {
 	state := j.dir.Discovery()
-	state.Replica = uint64(1 + slices.IndexFunc(state.InitialMembers, func(other initialMember) bool { return other.DiskID == state.DiskID }))
+	state.Replica = uint64(1 + slices.IndexFunc(state.InitialMembers, func(other datadir.InitialMember) bool { return other.DiskID == state.DiskID }))
 	if err := j.dir.SetDiscovery(state); err != nil {
 		return err
 	}

@@ -2,13 +2,11 @@ package replica
 
 import (
 	"log/slog"
-	"os"
-	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
@@ -18,7 +16,7 @@ var threeAddresses = []string{"a:1", "b:1", "c:1"}
 // offlineJoiner has the first of threeAddresses. The test gives it the answers of the others.
 func offlineJoiner(t *testing.T, dir string) *Joiner {
 	cfg := Config{Deployment: raft.WithPeers, Cluster: "c", Address: threeAddresses[0], Peers: threeAddresses, Dir: dir, Groups: 1, Logger: slog.New(slog.DiscardHandler)}
-	d, err := openUnused(cfg.dirConfig())
+	d, err := datadir.OpenUnused(cfg.dirConfig())
 	require.NoError(t, err)
 	t.Cleanup(d.Release)
 	require.NoError(t, d.StartDiscovery(cfg.Cluster, cfg.Address))
@@ -69,21 +67,4 @@ func TestJoinerKeepsAQuorumOfAllItConfirmed(t *testing.T) {
 	s := n.handleDiscovery(peer.Query{})
 	require.True(t, s.SawCluster)
 	require.Equal(t, confirmed, s.ConfirmedBootstrap)
-}
-
-// A format that a release has written stays readable.
-func TestDiscoveryFileVersion1(t *testing.T) {
-	stored, err := os.ReadFile(filepath.Join("testdata", "discovery.v1.json"))
-	require.NoError(t, err)
-	f, err := decodeDiscovery(stored)
-	require.NoError(t, err)
-	require.Equal(t, []any{uint64(1), "a:1", 3, 3}, []any{f.Replica, f.Address, len(f.InitialMembers), len(f.CommonDiskIDs)})
-
-	dir := t.TempDir()
-	damaged := strings.Replace(string(stored), `"replica": 1`, `"replica": 2`, 1)
-	require.NoError(t, os.WriteFile(filepath.Join(dir, discoveryName), []byte(damaged), 0o644))
-	_, err = openUnused(dirConfig{Dir: dir})
-	require.ErrorIs(t, err, ErrDirectory)
-	require.ErrorContains(t, err, "its checksum is wrong")
-	require.FileExists(t, filepath.Join(dir, discoveryName))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -36,11 +37,11 @@ func testReplicaSetBackWithinAStart(t *testing.T) {
 		testenv.Pardon(t, backup)
 		c.open(id)
 		err := nextOf(t, c.running[id].refused)
-		require.ErrorIs(t, err, ErrWiped)
+		require.ErrorIs(t, err, errs.ErrWiped)
 		require.ErrorContains(t, err, "acknowledged entry")
 		c.close(id)
 		_, err = c.tryOpen(id)
-		require.ErrorIs(t, err, ErrWiped, "what it was told is in its directory")
+		require.ErrorIs(t, err, errs.ErrWiped, "what it was told is in its directory")
 	}
 	c.propose(leader, "without it")
 	require.Empty(t, c.running[leader].refused)
@@ -62,7 +63,7 @@ func testReplicaCommitBeyondLog(t *testing.T) {
 	raw, err := (&raftpb.MessageBatch{Requests: []raftpb.Message{{Type: raftpb.Heartbeat, From: 3, To: 1, ShardID: 1, Term: 1 << 40, Commit: 1 << 40}}}).Marshal()
 	require.NoError(t, err)
 	require.NoError(t, conn.Send(kindBatch, raw))
-	require.ErrorIs(t, nextOf(t, c.running[1].refused), ErrWiped)
+	require.ErrorIs(t, nextOf(t, c.running[1].refused), errs.ErrWiped)
 }
 
 // Only what a leader of now says counts, and only of what this replica lacks: an entry that

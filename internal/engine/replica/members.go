@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
@@ -128,7 +129,7 @@ func (r *Replica) AnnounceAddress(ctx context.Context, replica uint64, address s
 	if seen && !hostport.Same(knownAddress, address) {
 		if replica == r.id || slices.Contains(responded, replica) || r.recentlySeen(replica, start) {
 			return fmt.Errorf("%w: replica %d reports the address %q, not %q: to move it, restart it with another Address",
-				ErrMember, replica, knownAddress, address)
+				errs.ErrMember, replica, knownAddress, address)
 		}
 		record = r.registry.store.OverrideAddress
 	}
@@ -137,9 +138,9 @@ func (r *Replica) AnnounceAddress(ctx context.Context, replica uint64, address s
 	}
 	switch err := record(replica, address, time.Now()); {
 	case errors.Is(err, peer.ErrFull):
-		return fmt.Errorf("%w: %w: remove other replicas first", ErrMember, err)
+		return fmt.Errorf("%w: %w: remove other replicas first", errs.ErrMember, err)
 	case err != nil:
-		return fmt.Errorf("%w: %w", ErrDirectory, err)
+		return fmt.Errorf("%w: %w", errs.ErrDirectory, err)
 	}
 	// Every handshake gossips the address. A member that misses this round asks for the address if it has none (see
 	// locateMembers). Otherwise it learns the address from a later handshake or from the replica itself.

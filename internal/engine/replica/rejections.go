@@ -86,25 +86,25 @@ func (r *Replica) isWrongReplica(rejection *peer.Rejection, accepted []uint64) b
 func (r *Replica) wrongReplicaError(rejection *peer.Rejection) error {
 	if r.dir.InitialMembers()[rejection.By] != "" {
 		return fmt.Errorf("%w: %w. An initial member of cluster %q answers at the address listed for a different member: Members %s has wrong addresses",
-			ErrMembers, rejection, r.self.Cluster, formatAddresses(r.dir.InitialMembers()))
+			errs.ErrMembers, rejection, r.self.Cluster, formatAddresses(r.dir.InitialMembers()))
 	}
 	return fmt.Errorf("%w: %w. A replica that was added later answers at an initial member's address: cluster %q was bootstrapped already, and Members %v "+
 		"is out of date. To join the cluster, call AddReplica on a member with an id that was never used, "+
-		"and then start a replica with that id, Options.Join and an empty directory", ErrMembers, rejection, r.self.Cluster, r.self.Members)
+		"and then start a replica with that id, Options.Join and an empty directory", errs.ErrMembers, rejection, r.self.Cluster, r.self.Members)
 }
 
 // lostStateError returns the error, with repair instructions, for a replica whose directory was wiped or rolled back.
 func (r *Replica) lostStateError(rejection *peer.Rejection) error {
 	if r.deployment == raft.WithPeers {
 		return fmt.Errorf("%w: %w. If another process runs as replica %d, stop this one. If none does, empty %s and restart: "+
-			"it then joins under a new id", ErrWiped, rejection, r.id, r.dir.Path())
+			"it then joins under a new id", errs.ErrWiped, rejection, r.id, r.dir.Path())
 	}
 	id := max(rejection.NextID, r.registry.store.NextID(append([]uint64{r.id}, r.self.Members...)...))
 	return fmt.Errorf("%w: %w. If the disk of replica %d is lost, retire that id: start this process with an empty directory, the new id %d and Join "+
 		"(%s), and run `%s` with QUORUMLOCK_URL set to the dashboard of a replica that works (and QUORUMLOCK_HEADER to the HTTP header line that carries the dashboard's access token), or call Admin.ReplaceReplica there. "+
 		"With Options.Peers the replacement is automatic. If the disk is not lost, mount it at %s again, but never an older image of it. If another process runs as "+
 		"replica %[3]d, this one was started by mistake: stop it, or call AddReplica and then start it with Join, an empty directory and an id of its own",
-		ErrWiped, rejection, r.id, id, errs.ShellQuote(fmt.Sprintf("QUORUMLOCK_JOIN=%d=%s", id, r.self.Address)), errs.ReplaceCommand(r.id, id, r.self.Address), r.dir.Path())
+		errs.ErrWiped, rejection, r.id, id, errs.ShellQuote(fmt.Sprintf("QUORUMLOCK_JOIN=%d=%s", id, r.self.Address)), errs.ReplaceCommand(r.id, id, r.self.Address), r.dir.Path())
 }
 
 // handleRejection is called when a peer rejects this replica. It reports each kind of fatal rejection once.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/lni/dragonboat/v4"
 
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
@@ -45,7 +46,7 @@ type Replica struct {
 
 	slackFunc func(wakeups int) time.Duration // Config.SchedulingSlack: extra time for timeouts under CPU starvation
 
-	dir       *directory
+	dir       *datadir.Dir
 	guard     *diskGuard // nil unless the replica is disposable
 	self      peer.Identity
 	peers     *peer.Transport
@@ -83,7 +84,7 @@ var _ raft.Host = (*Replica)(nil)
 // ErrMembers, ErrGroups, ErrWiped, raft.ErrRemoved or cfg.RestoreErr, or are network errors.
 func Open(cfg Config, machines []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
 	processReporters.installLoggers()
-	dir, err := openDirectory(cfg.dirConfig())
+	dir, err := datadir.Open(cfg.dirConfig())
 	if err != nil {
 		return nil, raft.Identity{}, err
 	}
@@ -104,7 +105,7 @@ func Open(cfg Config, machines []raft.StateMachine, ev raft.Events) (raft.Host, 
 // bootstrapped from that option supports it.
 const levelForDiscovery = 10
 
-func newReplica(cfg Config, dir *directory, machines []raft.StateMachine, ev raft.Events) *Replica {
+func newReplica(cfg Config, dir *datadir.Dir, machines []raft.StateMachine, ev raft.Events) *Replica {
 	r := &Replica{
 		id:                cfg.ReplicaID,
 		deployment:        cfg.Deployment,

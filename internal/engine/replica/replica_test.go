@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
@@ -635,7 +636,7 @@ func testReplicaWiped(t *testing.T) {
 	c.close(3)
 	c.change(3, func(o *Config) { o.Dir = t.TempDir() })
 	_, err := c.tryOpen(3)
-	require.ErrorIs(t, err, ErrWiped)
+	require.ErrorIs(t, err, errs.ErrWiped)
 	require.Regexp(t, "replica [12] refuses", err.Error())
 	require.ErrorContains(t, err, "new id")
 
@@ -645,7 +646,7 @@ func testReplicaWiped(t *testing.T) {
 	c.open(1)
 	select {
 	case err := <-c.running[3].refused:
-		require.ErrorIs(t, err, ErrWiped)
+		require.ErrorIs(t, err, errs.ErrWiped)
 		require.ErrorContains(t, err, "replica 1 refuses")
 	case <-time.After(enough):
 		t.Fatal("the wiped replica was not told")
@@ -668,11 +669,11 @@ func testReplicaInitialMembersDiffer(t *testing.T) {
 	c.leader()
 	c.change(3, func(o *Config) { o.Members[4] = testenv.FreeAddresses(t, 1)[0] })
 	_, err := c.tryOpen(3)
-	require.ErrorIs(t, err, ErrMembers)
+	require.ErrorIs(t, err, errs.ErrMembers)
 	require.ErrorContains(t, err, "[1 2 3 4]")
 	c.propose(1, "undisturbed")
 
-	c.toldLater(ErrMembers)
+	c.toldLater(errs.ErrMembers)
 }
 
 // toldLater has replica 3 open alone, when nobody can refuse it yet: it is told why once
@@ -766,7 +767,7 @@ func TestReplicaPortInUse(t *testing.T) {
 	require.NoError(t, l.Close())
 	c.open(1)
 	_, err = c.tryOpen(1)
-	require.ErrorIs(t, err, ErrDirectory)
+	require.ErrorIs(t, err, errs.ErrDirectory)
 	c.close(1)
 	c.open(1)
 	c.propose(1, "fine")

@@ -7,12 +7,12 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"syscall"
 	"time"
 
 	"github.com/lni/vfs"
 
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
@@ -109,31 +109,11 @@ func (r *retryFS) OpenForAppend(name string) (vfs.File, error) {
 // RemoveAll implements vfs.FS.
 func (r *retryFS) RemoveAll(name string) error {
 	return r.retry(name, func() error {
-		if err := removePendingSnapshot(r.FS, name); err != nil {
+		if err := datadir.RemovePendingSnapshot(r.FS, name); err != nil {
 			return err
 		}
 		return r.FS.RemoveAll(name)
 	})
-}
-
-// removePendingSnapshot removes the snapshot's data file from dir if dir still has the flag file that marks it as
-// pending (possibly not recorded in the log). If the flag were removed first, a crash could leave an unflagged snapshot
-// that the log does not record, and the next start would conclude that the log is damaged.
-func removePendingSnapshot(files vfs.FS, dir string) error {
-	if !snapshotDirPattern.MatchString(filepath.Base(dir)) {
-		return nil
-	}
-	if _, err := files.Stat(filepath.Join(dir, snapshotPendingFlag)); errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err := files.RemoveAll(snapshotFile(dir)); err != nil || runtime.GOOS == "windows" {
-		return err // on Windows dragonboat does not sync directories either
-	}
-	f, err := files.OpenDir(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }
 
 // List implements vfs.FS.

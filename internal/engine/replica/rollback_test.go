@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -17,7 +17,7 @@ import (
 // refusedAsCopy waits until the replica is told that its directory is an old copy.
 func (c *replicas) refusedAsCopy(id uint64) {
 	c.t.Helper()
-	require.ErrorIs(c.t, nextOf(c.t, c.running[id].refused), ErrWiped)
+	require.ErrorIs(c.t, nextOf(c.t, c.running[id].refused), errs.ErrWiped)
 	require.Empty(c.t, c.running[id].snapshotOfList(), "what it has applied it may have told someone")
 }
 
@@ -55,10 +55,10 @@ func testReplicaSetBack(t *testing.T) {
 		c.refusedAsCopy(3)
 		c.close(3)
 		_, err := c.tryOpen(3)
-		require.ErrorIs(t, err, ErrWiped, "what it was told is in its directory")
+		require.ErrorIs(t, err, errs.ErrWiped, "what it was told is in its directory")
 		require.ErrorContains(t, err, "old copy")
 		require.ErrorContains(t, err, rejectionName)
-		require.Equal(t, 1, strings.Count(err.Error(), ErrWiped.Error()), "%v", err)
+		require.Equal(t, 1, strings.Count(err.Error(), errs.ErrWiped.Error()), "%v", err)
 	}
 	for range 3 { // as a supervisor does with a process that fails
 		start()
@@ -139,11 +139,11 @@ func testReplicaCopiedWithinAStart(t *testing.T) {
 		c.change(id, func(o *Config) { o.Dir, o.Address, o.Members = backup, testenv.FreeAddresses(t, 1)[0], nil })
 		c.open(id)
 		err := nextOf(t, c.running[id].refused)
-		require.ErrorIs(t, err, ErrWiped)
+		require.ErrorIs(t, err, errs.ErrWiped)
 		require.ErrorContains(t, err, "whose original runs")
 		c.close(id)
 		_, err = c.tryOpen(id)
-		require.ErrorIs(t, err, ErrWiped, "what it was told is in its directory")
+		require.ErrorIs(t, err, errs.ErrWiped, "what it was told is in its directory")
 		c.running[id], c.options[id] = running, original
 		c.propose(id, "undisturbed")
 		require.Empty(t, running.refused)
@@ -182,7 +182,7 @@ func testReplicaLogSetBack(t *testing.T) {
 	put(older)
 	for range 3 {
 		_, err := c.tryOpen(3)
-		require.ErrorIs(t, err, ErrWiped)
+		require.ErrorIs(t, err, errs.ErrWiped)
 		require.ErrorContains(t, err, "was written at boot 1")
 	}
 	put(latest)
@@ -195,75 +195,4 @@ func testReplicaLogSetBack(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(log, logStampName), []byte("4 7\n"), 0o600))
 	c.open(3)
 	require.EqualValues(t, 4, c.running[3].Epoch)
-}
-
-// A start that no peer can have seen leaves no trace in the list, and one that a peer may
-// have seen does.
-func TestMarkerLives(t *testing.T) {
-	o := markerOptions(t.TempDir())
-	begin := func(show bool) peer.BootHistory {
-		d, err := openDirectory(o)
-		require.NoError(t, err)
-		defer d.Release()
-		_, err = d.Boot()
-		require.NoError(t, err)
-		require.NoError(t, d.MarkBootstrapped())
-		require.Equal(t, peer.Boot{Epoch: d.identity.Epoch, Incarnation: d.identity.Incarnation}, d.bootHistory.Boots[len(d.bootHistory.Boots)-1])
-		if show {
-			require.NoError(t, d.MarkBootPublished())
-			require.NoError(t, d.MarkBootPublished())
-		}
-		return d.bootHistory
-	}
-	epochs := func(l peer.BootHistory) (all []uint64) {
-		for _, s := range l.Boots {
-			all = append(all, s.Epoch)
-		}
-		return all
-	}
-	require.Equal(t, []uint64{1}, epochs(begin(true)))
-	second := begin(false)
-	require.Equal(t, []uint64{1, 2}, epochs(second))
-	for range 5 {
-		begin(false)
-	}
-	eighth := begin(true)
-	require.Equal(t, []uint64{1, 8}, epochs(eighth))
-	require.Equal(t, second.Boots[0], eighth.Boots[0])
-	require.False(t, eighth.Legacy)
-
-	// Cut short between the list and the marker.
-	name := filepath.Join(o.Dir, manifestName)
-	raw, err := os.ReadFile(name)
-	require.NoError(t, err)
-	begin(false)
-	require.NoError(t, os.WriteFile(name, raw, 0o600))
-	again := begin(true)
-	require.Equal(t, []uint64{1, 8, 9}, epochs(again))
-
-	// A version that does not know of the list was run in between.
-	raw, err = os.ReadFile(name)
-	require.NoError(t, err)
-	m, err := decodeManifest(raw)
-	require.NoError(t, err)
-	m.Epoch, m.Incarnation = m.Epoch+3, 77
-	raw, err = encodeMarker(m)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(name, raw, 0o600))
-	upgraded := begin(true)
-	require.Equal(t, []uint64{12, 13}, epochs(upgraded))
-	require.Equal(t, peer.Boot{Epoch: 12, Incarnation: 77}, upgraded.Boots[0])
-	require.True(t, upgraded.Legacy)
-	require.EqualValues(t, 12, upgraded.CompleteFrom)
-	require.Equal(t, []uint64{12, 13, 14}, epochs(begin(true)))
-
-	for what, content := range map[string]string{"cut short": "{", "another format": `{"format":2}`, "another sum": `{"format":1,"starts":[{"epoch":1,"life":1}],"sum":"00000000"}`} {
-		require.NoError(t, os.WriteFile(filepath.Join(o.Dir, bootHistoryName), []byte(content), 0o600))
-		d, err := openDirectory(o)
-		require.NoError(t, err, what)
-		_, err = d.Boot()
-		require.ErrorIs(t, err, ErrDirectory, what)
-		require.ErrorContains(t, err, bootHistoryName, what)
-		d.Release()
-	}
 }

@@ -17,7 +17,9 @@ import (
 	"github.com/lni/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -161,10 +163,10 @@ func testLogAndSnapshotDisagree(t *testing.T) {
 	} {
 		damaged.put(t, h.dir)
 		before := takeImage(t, h.dir)
-		_, inspected := InspectDirectory(h.dir)
+		_, inspected := datadir.Inspect(h.dir)
 		_, opened := h.tryOpen(1)
 		for _, err := range []error{inspected, opened} {
-			require.ErrorIs(t, err, ErrDirectory, what)
+			require.ErrorIs(t, err, errs.ErrDirectory, what)
 			require.ErrorContains(t, err, filepath.FromSlash(dir), what)
 			require.Regexp(t, "ReplaceReplica|delete that file", err.Error(), what)
 		}
@@ -245,7 +247,7 @@ func TestCrashDuringASnapshot(t *testing.T) {
 func testCrashDuringASnapshot(t *testing.T) {
 	c := newSimulatedReplicas(t, 3)
 	c.change(3, func(o *Config) { o.SegmentSize = 16 << 10 }) // each image holds the segments
-	dir, err := resolvePath(c.options[3].Dir)
+	dir, err := filepath.EvalSymlinks(c.options[3].Dir)
 	require.NoError(t, err)
 	files := &crashFS{FS: vfs.Default, dir: dir}
 	useEngineFS(t, files)
@@ -267,7 +269,7 @@ func testCrashDuringASnapshot(t *testing.T) {
 	for crashes := files.take(t); len(crashes) > 0; crashes = append(crashes[1:], files.take(t)...) {
 		crashes[0].put(t, dir)
 		left := crashes[0].paths("snapshot-0")
-		info, err := InspectDirectory(dir)
+		info, err := datadir.Inspect(dir)
 		require.NoError(t, err, left)
 		state := fmt.Sprint(info.Groups[0].Snapshot, left)
 		if seen[state] {

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -128,7 +129,7 @@ func reopenAfterDiskFault(t *testing.T, n int64, fault diskFault) (reached bool)
 			applied = list
 		}
 	} else {
-		require.ErrorIs(t, err, ErrDirectory)
+		require.ErrorIs(t, err, errs.ErrDirectory)
 	}
 	armed.Store(false)
 

@@ -11,6 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -100,7 +102,7 @@ func childFullAtStart(args []string) error {
 		if _, err = childReplica(args[0], args[1], newListMachine(), nil); err == nil {
 			return errors.New("opened on a full disk")
 		}
-		if !errors.Is(err, ErrDirectory) || !errors.Is(err, syscall.ENOSPC) {
+		if !errors.Is(err, errs.ErrDirectory) || !errors.Is(err, syscall.ENOSPC) {
 			return err
 		}
 		fmt.Println("> refused")
@@ -144,7 +146,7 @@ func childReadOnly(args []string) error {
 	if err := errors.Join(childPropose(e, "x"), e.Close(), syscall.Mount("", args[0], "", syscall.MS_REMOUNT|syscall.MS_RDONLY, "")); err != nil {
 		return err
 	}
-	info, err := InspectDirectory(args[0])
+	info, err := datadir.Inspect(args[0])
 	fmt.Println("> replica", info.Replica, err)
 	return nil
 }

@@ -17,19 +17,14 @@ import (
 	"github.com/lni/dragonboat/v4/statemachine"
 	"github.com/lni/vfs"
 
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
-const (
-	// Dragonboat's numbers of execution workers and log partitions. They determine the layout of the log on disk, so
-	// they can never change for an existing directory.
-	execShards = 1
-	logShards  = 1
-
-	// maxEntrySize bounds the size of one proposal, so that dragonboat's messages fit in the frames of a peer.Transport.
-	maxEntrySize = 16 << 20
-)
+// maxEntrySize bounds the size of one proposal, so that dragonboat's messages fit in the frames of a peer.Transport.
+const maxEntrySize = 16 << 20
 
 // start brings up the replica: the listener, the directory, the transport, dragonboat and the background loops. It
 // opens the listener before it writes anything. No Raft message passes until the directory's manifest records that
@@ -166,7 +161,7 @@ func (r *Replica) startHost(cfg Config) error {
 		files, log = guardedFS{files, r.guard}, guardedLogFactory{log, r.guard}
 	}
 	conf := config.NodeHostConfig{
-		DeploymentID:        deploymentID(cfg.Cluster),
+		DeploymentID:        datadir.DeploymentID(cfg.Cluster),
 		NodeHostID:          hostID(cfg.Cluster, cfg.ReplicaID),
 		NodeHostDir:         r.dir.EngineDir(),
 		RTTMillisecond:      uint64(r.tick.Milliseconds()),
@@ -176,9 +171,9 @@ func (r *Replica) startHost(cfg Config) error {
 		RaftEventListener:   leaderListener{r},
 		Expert: config.ExpertConfig{
 			Engine: config.EngineConfig{
-				ExecShards: execShards, CommitShards: 1, ApplyShards: 1, SnapshotShards: 2, CloseShards: 1,
+				ExecShards: datadir.ExecShards, CommitShards: 1, ApplyShards: 1, SnapshotShards: 2, CloseShards: 1,
 			},
-			LogDB:               config.LogDBConfig{Shards: logShards},
+			LogDB:               config.LogDBConfig{Shards: datadir.LogShards},
 			LogDBFactory:        log,
 			TransportFactory:    r.transport,
 			NodeRegistryFactory: r.registry,
@@ -198,7 +193,7 @@ func (r *Replica) startHost(cfg Config) error {
 	})
 	if err != nil {
 		r.host = nil
-		return fmt.Errorf("%w: %s: %w", ErrDirectory, conf.NodeHostDir, err)
+		return fmt.Errorf("%w: %s: %w", errs.ErrDirectory, conf.NodeHostDir, err)
 	}
 	return nil
 }
@@ -241,7 +236,7 @@ func (s *shard) start(cfg Config, bootstrapping bool) error {
 		err = s.dropSnapshottedEntries(snapshot)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %s: %w", ErrDirectory, r.dir.EngineDir(), err)
+		return fmt.Errorf("%w: %s: %w", errs.ErrDirectory, r.dir.EngineDir(), err)
 	}
 	return nil
 }
@@ -266,13 +261,6 @@ func (r *Replica) Schedule() *raft.Schedule { return r.schedule }
 func ticks(timeout time.Duration) (electionTicks, heartbeatTicks uint64) {
 	all := uint64(timeout / tickInterval(timeout))
 	return (all + 1) / 2, all / 5
-}
-
-// deploymentID returns the number by which dragonboat distinguishes clusters. It is never 0 or 1, which disable the
-// check.
-func deploymentID(cluster string) uint64 {
-	sum := sha256.Sum256([]byte("cluster\x00" + cluster))
-	return binary.BigEndian.Uint64(sum[:]) | 2
 }
 
 // hostID returns the UUID by which dragonboat identifies a replica instead of its address.

@@ -17,6 +17,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/engine/filter"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
@@ -127,7 +128,7 @@ func testReplicaForgedFrames(t *testing.T) {
 	for _, kind := range []raftpb.MessageType{11, 23, 26, 28, 29, 30, 99} {
 		conn, err := stranger.Dial(ctx, 1, c.options[1].Address)
 		require.NoError(t, err)
-		batch := raftpb.MessageBatch{DeploymentId: deploymentID(c.running[1].host.(*Replica).self.Cluster), BinVer: raftio.TransportBinVersion, SourceAddress: "3",
+		batch := raftpb.MessageBatch{DeploymentId: datadir.DeploymentID(c.running[1].host.(*Replica).self.Cluster), BinVer: raftio.TransportBinVersion, SourceAddress: "3",
 			Requests: []raftpb.Message{{Type: kind, From: 3, To: 1, ShardID: shardIDOf(0)}}}
 		raw, err := batch.Marshal()
 		require.NoError(t, err)

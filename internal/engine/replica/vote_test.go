@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -112,7 +113,7 @@ func testReplicaCopiedTakesNoVote(t *testing.T) {
 	require.ErrorAs(t, c.running[5].Change(ctx, at, raft.Change{Kind: raft.PromoteMember, Replica: 5}), &rejection)
 	require.Equal(t, peer.CodeWrongOrStaleDisk, rejection.Code)
 	require.Equal(t, knows, rejection.By)
-	require.ErrorIs(t, nextOf(t, c.running[5].refused), ErrWiped)
+	require.ErrorIs(t, nextOf(t, c.running[5].refused), errs.ErrWiped)
 	require.False(t, c.membershipSoon(leader).Member(5).Voting)
 }
 

@@ -10,6 +10,8 @@ import (
 
 	"github.com/lni/vfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
 // readOnlyFS denies new directories in the one whose path ends with dir. File modes would not stop a test that runs as root.
@@ -37,9 +39,9 @@ func testSnapshotsAreNotWritable(t *testing.T) {
 	for _, dir := range []string{newest, filepath.Dir(newest), "snapshot-2-1"} {
 		useEngineFS(t, readOnlyFS{vfs.Default, dir})
 		_, err := c.tryOpen(1)
-		require.ErrorIs(t, err, ErrDirectory, dir)
+		require.ErrorIs(t, err, errs.ErrDirectory, dir)
 		require.ErrorIs(t, err, fs.ErrPermission, dir)
 		require.ErrorContains(t, err, dir+" is not writable")
 	}
-	require.Empty(t, takeImage(t, c.options[1].Dir).paths(probeName))
+	require.Empty(t, takeImage(t, c.options[1].Dir).paths(".generating"))
 }

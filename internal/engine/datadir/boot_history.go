@@ -1,4 +1,4 @@
-package replica
+package datadir
 
 import (
 	"errors"
@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
 // bootHistoryName is separate from the manifest, whose fields older releases verify by a checksum during an upgrade.
@@ -31,7 +32,7 @@ type bootHistoryFile struct {
 // readBootHistory leaves out the previous boot if this directory shows it as unpublished. That keeps the list short,
 // and it also exposes a copy. Suppose that this directory was copied during that boot, and the original published the
 // boot afterward. The peers have then recorded a boot that is missing from the history of the copy.
-func (d *directory) recordBoot() error {
+func (d *Dir) recordBoot() error {
 	past, err := d.readBootHistory()
 	if err != nil {
 		return err
@@ -55,7 +56,7 @@ func (d *directory) recordBoot() error {
 }
 
 // readBootHistory returns the boots that peers may have seen, up to the one that the manifest records.
-func (d *directory) readBootHistory() (peer.BootHistory, error) {
+func (d *Dir) readBootHistory() (peer.BootHistory, error) {
 	if d.identity.Epoch == 0 {
 		return peer.BootHistory{}, nil
 	}
@@ -87,7 +88,7 @@ func (d *directory) readBootHistory() (peer.BootHistory, error) {
 
 // MarkBootPublished durably records that peers may know of this boot. It must be called before any peer can learn of
 // it.
-func (d *directory) MarkBootPublished() error {
+func (d *Dir) MarkBootPublished() error {
 	d.bootHistoryMu.Lock()
 	defer d.bootHistoryMu.Unlock()
 	if d.bootPublished {
@@ -98,7 +99,7 @@ func (d *directory) MarkBootPublished() error {
 	return err
 }
 
-func (d *directory) writeBootHistory(published bool) error {
+func (d *Dir) writeBootHistory(published bool) error {
 	f := bootHistoryFile{Format: bootHistoryFormat, Boots: d.bootHistory.Boots, Published: published, CompleteFrom: d.bootHistory.CompleteFrom, Legacy: d.bootHistory.Legacy}
 	return writeChecksummed(d.file(bootHistoryName), &f, compactJSON)
 }
@@ -123,13 +124,13 @@ func decodeBootHistory(raw []byte) (bootHistoryFile, error) {
 // alone was rolled back, which no peer could detect.
 const logStampName = "START"
 
-func (d *directory) writeLogStamp(boot peer.Boot) error {
+func (d *Dir) writeLogStamp(boot peer.Boot) error {
 	return dirError(peer.ReplaceFile(filepath.Join(d.EngineDir(), logStampName), fmt.Appendln(nil, boot.Epoch, boot.Incarnation)))
 }
 
 // checkLogStamp returns ErrWiped, which covers any loss of acknowledged state, if the log is older than the rest of the
 // directory. current is the last boot according to the manifest.
-func (d *directory) checkLogStamp(current peer.Boot) error {
+func (d *Dir) checkLogStamp(current peer.Boot) error {
 	if d.identity.State == stateBootstrapping {
 		return nil // nothing has been acknowledged, and the log will be recreated
 	}
@@ -140,30 +141,30 @@ func (d *directory) checkLogStamp(current peer.Boot) error {
 	}
 	var stamp peer.Boot
 	if _, err := fmt.Sscanln(string(raw), &stamp.Epoch, &stamp.Incarnation); err != nil || !strings.HasSuffix(string(raw), "\n") {
-		return fmt.Errorf("%w: %s is damaged. If nothing in %s was restored from a copy, delete that file", ErrDirectory, name, d.EngineDir())
+		return fmt.Errorf("%w: %s is damaged. If nothing in %s was restored from a copy, delete that file", errs.ErrDirectory, name, d.EngineDir())
 	}
 	if stamp.Epoch > current.Epoch || stamp == current {
 		return nil
 	}
 	return fmt.Errorf("%w: %s was written at boot %d, but the rest of %s at boot %d: the log was restored from an older copy, and lacks what this replica "+
 		"has acknowledged since. Restore the latest log, or retire replica id %d permanently and replace it with a new id (ReplaceReplica)",
-		ErrWiped, d.EngineDir(), stamp.Epoch, d.path, current.Epoch, d.identity.Replica)
+		errs.ErrWiped, d.EngineDir(), stamp.Epoch, d.path, current.Epoch, d.identity.Replica)
 }
 
 // RecordRejection writes a note that a peer rejected the directory as wiped or rolled back. The next boot then fails
 // immediately, even if no such peer is reachable. Safety does not depend on the note, since peers would reject the next
 // boot too.
-func (d *directory) RecordRejection(why error) error {
+func (d *Dir) RecordRejection(why error) error {
 	return dirError(peer.ReplaceFile(d.file(rejectionName), []byte(why.Error()+"\n")))
 }
 
 // checkNotRejectedByPeers returns an error if an earlier boot left a note with RecordRejection.
-func (d *directory) checkNotRejectedByPeers() error {
+func (d *Dir) checkNotRejectedByPeers() error {
 	name := d.file(rejectionName)
 	why, found, err := readOptional(name)
 	if !found {
 		return err
 	}
 	return fmt.Errorf("%w: at an earlier boot: %s. If that peer was contacted only because of a wrong address, correct the address and delete %s",
-		ErrWiped, strings.TrimPrefix(strings.TrimSpace(string(why)), ErrWiped.Error()+": "), name)
+		errs.ErrWiped, strings.TrimPrefix(strings.TrimSpace(string(why)), errs.ErrWiped.Error()+": "), name)
 }

@@ -1,4 +1,4 @@
-package replica
+package datadir
 
 import (
 	"errors"
@@ -8,7 +8,7 @@ import (
 
 // DiscardFirstBoot empties the directory for use under another replica ID, if this is its first boot. The caller must
 // know that no message has been exchanged. A discovery state is renewed instead of deleted.
-func (d *directory) DiscardFirstBoot() error {
+func (d *Dir) DiscardFirstBoot() error {
 	// A replica that joins is bootstrapped without waiting for a peer.
 	if d.identity.Epoch != 1 || d.identity.State == stateBootstrapped && !d.identity.Joined {
 		return nil
@@ -23,7 +23,7 @@ func (d *directory) DiscardFirstBoot() error {
 
 // discard deletes the files of a first start that exchanged no message. It resets the manifest first and deletes
 // it last, so that after a crash the manifest shows that the other files may be missing.
-func (d *directory) discard() error {
+func (d *Dir) discard() error {
 	d.identity.State, d.identity.Removed = stateBootstrapping, false
 	if err := d.save(); err != nil {
 		return err

@@ -1,4 +1,4 @@
-package replica
+package datadir
 
 import (
 	"errors"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
 // Names of the files in Options.Dir.
@@ -27,8 +28,8 @@ const (
 // hostname is replaced in tests.
 var hostname = os.Hostname
 
-// A dirConfig describes the replica that is to use a directory. Its fields are those of replica.Config.
-type dirConfig struct {
+// A Config describes the replica that is to use a directory. Its fields are those of replica.Config.
+type Config struct {
 	Deployment         raft.Deployment
 	Dir, Cluster, Host string
 	ReplicaID          uint64
@@ -41,13 +42,13 @@ type dirConfig struct {
 	RestoreErr              error
 }
 
-// A directory is a replica's data directory, locked for exclusive use by this process.
-type directory struct {
+// A Dir is a replica's data directory, locked for exclusive use by this process.
+type Dir struct {
 	path     string // absolute, with symbolic links resolved
 	lock     *os.File
 	identity manifestFile
 
-	discovery  discoveryState // zero if there is no discovery file; guarded by mu
+	discovery  DiscoveryState // zero if there is no discovery file; guarded by mu
 	deployment raft.Deployment
 
 	mu            sync.Mutex       // guards discovery, identity.State and identity.Removed
@@ -66,21 +67,21 @@ var openDirs = struct {
 // syncDir is replaced by tests.
 var syncDir = peer.SyncDir
 
-// openDirectory locks cfg.Dir and verifies that it belongs to the configured replica. It writes only the lock file.
-func openDirectory(cfg dirConfig) (*directory, error) {
+// Open locks cfg.Dir and verifies that it belongs to the configured replica. It writes only the lock file.
+func Open(cfg Config) (*Dir, error) {
 	if err := checkFirstStartOptions(cfg); err != nil {
 		return nil, err
 	}
-	return acquireDirectory(cfg, (*directory).loadIdentity)
+	return acquireDirectory(cfg, (*Dir).loadIdentity)
 }
 
-// openUnused locks cfg.Dir, which must be empty or hold only the files of a first start that exchanged no message.
-func openUnused(cfg dirConfig) (*directory, error) {
-	return acquireDirectory(cfg, (*directory).checkUnused)
+// OpenUnused locks cfg.Dir, which must be empty or hold only the files of a first start that exchanged no message.
+func OpenUnused(cfg Config) (*Dir, error) {
+	return acquireDirectory(cfg, (*Dir).checkUnused)
 }
 
 // acquireDirectory creates and locks cfg.Dir. It releases the lock again if check rejects the contents.
-func acquireDirectory(cfg dirConfig, check func(*directory, dirConfig) error) (*directory, error) {
+func acquireDirectory(cfg Config, check func(*Dir, Config) error) (*Dir, error) {
 	if err := peer.MakeDir(cfg.Dir, syncDir); err != nil {
 		return nil, dirError(err)
 	}
@@ -91,13 +92,13 @@ func acquireDirectory(cfg dirConfig, check func(*directory, dirConfig) error) (*
 	openDirs.Lock()
 	defer openDirs.Unlock()
 	if id, used := openDirs.by[path]; used {
-		return nil, fmt.Errorf("%w: %s is in use by this process, as replica %d: close that Node first", ErrDirectory, path, id)
+		return nil, fmt.Errorf("%w: %s is in use by this process, as replica %d: close that Node first", errs.ErrDirectory, path, id)
 	}
 	lock, err := lockDirectory(path, os.O_RDWR|os.O_CREATE)
 	if err != nil {
 		return nil, err
 	}
-	d := &directory{path: path, lock: lock, deployment: cfg.Deployment}
+	d := &Dir{path: path, lock: lock, deployment: cfg.Deployment}
 	if err = d.readDiscovery(); err == nil {
 		err = check(d, cfg)
 	}
@@ -110,14 +111,14 @@ func acquireDirectory(cfg dirConfig, check func(*directory, dirConfig) error) (*
 }
 
 // checkFirstStartOptions rejects a first start with neither Members nor Join, before anything is created.
-func checkFirstStartOptions(cfg dirConfig) error {
+func checkFirstStartOptions(cfg Config) error {
 	if len(cfg.Members) > 0 || cfg.Join || Exists(cfg.Dir) {
 		return nil
 	}
 	if entries, err := os.ReadDir(cfg.Dir); err == nil && len(dataFileNames(entries)) > 0 {
 		return nil // a clearer error follows
 	}
-	return fmt.Errorf("%w: %s holds no replica yet: its first start needs Members, or Join", ErrOptions, cfg.Dir)
+	return fmt.Errorf("%w: %s holds no replica yet: its first start needs Members, or Join", errs.ErrOptions, cfg.Dir)
 }
 
 func resolvePath(dir string) (string, error) {
@@ -137,12 +138,12 @@ func lockDirectory(path string, flag int) (*os.File, error) {
 	ok, err := lockFile(f)
 	if err != nil {
 		_ = f.Close()
-		return nil, fmt.Errorf("%w: lock %s: %w", ErrDirectory, name, err)
+		return nil, fmt.Errorf("%w: lock %s: %w", errs.ErrDirectory, name, err)
 	}
 	if !ok {
 		pid, _ := os.ReadFile(name) // only for the error message
 		_ = f.Close()
-		return nil, fmt.Errorf("%w: %s is in use by another process (pid %s)", ErrDirectory, path, strings.TrimSpace(string(pid)))
+		return nil, fmt.Errorf("%w: %s is in use by another process (pid %s)", errs.ErrDirectory, path, strings.TrimSpace(string(pid)))
 	}
 	if !isFileAt(f, name) { // the previous holder removed the file; see unlock
 		unlockFile(f)
@@ -173,7 +174,7 @@ func (l *DirLock) Held() bool { return isFileAt(l.file, l.file.Name()) }
 func (l *DirLock) Unlock() { unlockFile(l.file) }
 
 // Release unlocks the directory. It is idempotent.
-func (d *directory) Release() {
+func (d *Dir) Release() {
 	openDirs.Lock()
 	defer openDirs.Unlock()
 	if d.lock != nil {
@@ -183,7 +184,7 @@ func (d *directory) Release() {
 }
 
 // unlock releases the file lock. It also removes the lock file if the directory is otherwise empty.
-func (d *directory) unlock() {
+func (d *Dir) unlock() {
 	entries, err := os.ReadDir(d.path)
 	if err == nil && len(dataFileNames(entries)) == 0 && d.discovery.Format == 0 { // no data and no discovery file
 		_ = os.Remove(d.file(lockName)) // fails on Windows, where the file harmlessly remains
@@ -221,7 +222,7 @@ func dataFileNames(entries []fs.DirEntry) []string {
 }
 
 // Boot durably records a new boot of the replica, and opens the peer store.
-func (d *directory) Boot() (*peer.Store, error) {
+func (d *Dir) Boot() (*peer.Store, error) {
 	if err := d.checkStaleBootstrapState(); err != nil {
 		return nil, err
 	}
@@ -254,7 +255,7 @@ func (d *directory) Boot() (*peer.Store, error) {
 
 // checkStaleBootstrapState returns an error if the manifest shows an unfinished first start although a snapshot
 // exists. Boot would delete that snapshot along with the log.
-func (d *directory) checkStaleBootstrapState() error {
+func (d *Dir) checkStaleBootstrapState() error {
 	if d.identity.State != stateBootstrapping {
 		return nil
 	}
@@ -267,7 +268,7 @@ func (d *directory) checkStaleBootstrapState() error {
 
 // MarkBootstrapped durably records that dragonboat's files are initialized. Afterward the replica may exchange
 // messages, and those files must never be discarded.
-func (d *directory) MarkBootstrapped() error {
+func (d *Dir) MarkBootstrapped() error {
 	if d.identity.State != stateBootstrapped {
 		if err := d.update(func(m *manifestFile) { m.State = stateBootstrapped }); err != nil {
 			return err
@@ -282,9 +283,9 @@ func (d *directory) MarkBootstrapped() error {
 }
 
 // MarkRemoved durably records that the replica was removed from its cluster.
-func (d *directory) MarkRemoved() error { return d.update(func(m *manifestFile) { m.Removed = true }) }
+func (d *Dir) MarkRemoved() error { return d.update(func(m *manifestFile) { m.Removed = true }) }
 
-func (d *directory) update(change func(*manifestFile)) error {
+func (d *Dir) update(change func(*manifestFile)) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	change(&d.identity)
@@ -292,14 +293,14 @@ func (d *directory) update(change func(*manifestFile)) error {
 }
 
 // AwaitWrites blocks while the manifest or the boot history is being written.
-func (d *directory) AwaitWrites() {
+func (d *Dir) AwaitWrites() {
 	d.Discovery() // takes d.mu
 	d.bootHistoryMu.Lock()
 	defer d.bootHistoryMu.Unlock()
 }
 
 // RemovedError returns the error, with repair instructions, for a replica that was removed.
-func (d *directory) RemovedError() error {
+func (d *Dir) RemovedError() error {
 	if d.deployment == raft.WithPeers {
 		return fmt.Errorf("%w: replica %d was removed from cluster %q. To rejoin under a new id, empty %s and restart",
 			raft.ErrRemoved, d.identity.Replica, d.identity.Cluster, d.path)
@@ -311,9 +312,9 @@ func (d *directory) RemovedError() error {
 
 // damageError wraps an error about a damaged file with repair instructions. Restoring an older copy is not a repair,
 // because the copy lacks the votes and entries that the replica has acknowledged since.
-func (d *directory) damageError(damage error) error {
+func (d *Dir) damageError(damage error) error {
 	if errors.Is(damage, fs.ErrPermission) {
-		return fmt.Errorf("%w: %w. Correct its owner or mode", ErrDirectory, damage)
+		return fmt.Errorf("%w: %w. Correct its owner or mode", errs.ErrDirectory, damage)
 	}
 	instead := "replace it with a replica with a new id (ReplaceReplica)"
 	if _, err := os.Stat(d.file(discoveryName)); d.deployment == raft.WithPeers || err == nil { // offline tools have no Options, so check the file too
@@ -321,16 +322,16 @@ func (d *directory) damageError(damage error) error {
 	}
 	return fmt.Errorf("%w: %w. Restore the files exactly as this replica last wrote them, or abandon the replica: %s. "+
 		"If the other replicas are not a majority, restore the cluster from a backup",
-		ErrDirectory, damage, instead)
+		errs.ErrDirectory, damage, instead)
 }
 
-func (d *directory) file(name string) string { return filepath.Join(d.path, name) }
+func (d *Dir) file(name string) string { return filepath.Join(d.path, name) }
 
 // Path returns the directory's absolute path.
-func (d *directory) Path() string { return d.path }
+func (d *Dir) Path() string { return d.path }
 
 // EngineDir returns the directory of dragonboat's files.
-func (d *directory) EngineDir() string { return d.file(dragonboatDirName) }
+func (d *Dir) EngineDir() string { return d.file(dragonboatDirName) }
 
 // readOptional reads a file that need not exist.
 func readOptional(name string) (raw []byte, found bool, err error) {
@@ -345,5 +346,5 @@ func dirError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%w: %w", ErrDirectory, err)
+	return fmt.Errorf("%w: %w", errs.ErrDirectory, err)
 }

@@ -1,4 +1,4 @@
-package replica
+package datadir
 
 import (
 	"errors"
@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 
 	"github.com/lni/vfs"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
 // probeName looks like an unfinished snapshot, so that dragonboat removes a probe directory left behind by a crash.
@@ -25,7 +27,7 @@ func checkWritable(files vfs.FS, dir string) error {
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %s is not writable: %w. It needs free space, and this process's user must be allowed to write to it",
-			ErrDirectory, dir, err)
+			errs.ErrDirectory, dir, err)
 	}
 	return nil
 }

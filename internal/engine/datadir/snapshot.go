@@ -1,4 +1,4 @@
-package replica
+package datadir
 
 import (
 	"bytes"
@@ -11,10 +11,12 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strconv"
 	"strings"
 
 	"github.com/lni/dragonboat/v4/raftpb"
+	"github.com/lni/vfs"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
@@ -35,8 +37,8 @@ var snapshotDirPattern = regexp.MustCompile(`^snapshot-[0-9A-F]{16}$`)
 
 var errSnapshotDamaged = errors.New("the file is damaged")
 
-// snapshotFile returns the file in a snapshot's directory that holds the state.
-func snapshotFile(dir string) string { return filepath.Join(dir, filepath.Base(dir)+".gbsnap") }
+// SnapshotFile returns the file in a snapshot's directory that holds the state.
+func SnapshotFile(dir string) string { return filepath.Join(dir, filepath.Base(dir)+".gbsnap") }
 
 // anySnapshot returns the directory of any one snapshot below dragonboat's root directory, or "" if there is none.
 func anySnapshot(dragonboatDir string) (found string, err error) {
@@ -191,4 +193,24 @@ func (b *snapshotBlockReader) Read(p []byte) (int, error) {
 	n := copy(p, b.rest)
 	b.rest = b.rest[n:]
 	return n, nil
+}
+
+// RemovePendingSnapshot removes the snapshot's data file from dir if dir still has the flag file that marks it as
+// pending (possibly not recorded in the log). If the flag were removed first, a crash could leave an unflagged snapshot
+// that the log does not record, and the next start would conclude that the log is damaged.
+func RemovePendingSnapshot(files vfs.FS, dir string) error {
+	if !snapshotDirPattern.MatchString(filepath.Base(dir)) {
+		return nil
+	}
+	if _, err := files.Stat(filepath.Join(dir, snapshotPendingFlag)); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err := files.RemoveAll(SnapshotFile(dir)); err != nil || runtime.GOOS == "windows" {
+		return err // on Windows dragonboat does not sync directories either
+	}
+	f, err := files.OpenDir(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
 }

@@ -1,4 +1,4 @@
-package replica
+package datadir
 
 import (
 	"bufio"
@@ -6,23 +6,20 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/testing/subprocess"
 )
 
 // markerOptions are those of replica 1 of three.
-func markerOptions(dir string) dirConfig {
-	return dirConfig{
+func markerOptions(dir string) Config {
+	return Config{
 		ReplicaID: 1,
 		Members:   map[uint64]string{1: "a:1", 2: "b:1", 3: "c:1"},
 		Dir:       dir,
@@ -31,16 +28,16 @@ func markerOptions(dir string) dirConfig {
 }
 
 // used makes a directory as a replica leaves it that has run once.
-func used(t *testing.T) dirConfig {
+func used(t *testing.T) Config {
 	t.Helper()
 	o := markerOptions(t.TempDir())
 	useOnce(t, o)
 	return o
 }
 
-func useOnce(t *testing.T, o dirConfig) *directory {
+func useOnce(t *testing.T, o Config) *Dir {
 	t.Helper()
-	d, err := openDirectory(o)
+	d, err := Open(o)
 	require.NoError(t, err)
 	_, err = d.Boot()
 	require.NoError(t, err)
@@ -59,56 +56,56 @@ func onHost(t *testing.T, name string) {
 func TestMarkerRefuses(t *testing.T) {
 	tests := []struct {
 		name   string
-		change func(t *testing.T, o *dirConfig)
+		change func(t *testing.T, o *Config)
 		is     error
 		says   []string
 	}{
-		{"another cluster", func(_ *testing.T, o *dirConfig) { o.Cluster = "staging" }, ErrDirectory, []string{`"test"`, `"staging"`}},
-		{"another replica", func(_ *testing.T, o *dirConfig) { o.ReplicaID = 2 }, ErrDirectory, []string{"replica 1", "not 2"}},
-		{"another host", func(t *testing.T, _ *dirConfig) { onHost(t, "pod-77") }, ErrDirectory, []string{`"pod-77"`, "old name"}},
-		{"a member more", func(_ *testing.T, o *dirConfig) {
+		{"another cluster", func(_ *testing.T, o *Config) { o.Cluster = "staging" }, errs.ErrDirectory, []string{`"test"`, `"staging"`}},
+		{"another replica", func(_ *testing.T, o *Config) { o.ReplicaID = 2 }, errs.ErrDirectory, []string{"replica 1", "not 2"}},
+		{"another host", func(t *testing.T, _ *Config) { onHost(t, "pod-77") }, errs.ErrDirectory, []string{`"pod-77"`, "old name"}},
+		{"a member more", func(_ *testing.T, o *Config) {
 			o.Members = map[uint64]string{1: "a:1", 2: "b:1", 3: "c:1", 4: "d:1"}
-		}, ErrMembers, []string{"[1 2 3 4]", "[1 2 3]"}},
-		{"a truncated marker", func(t *testing.T, o *dirConfig) { edit(t, o, func(s string) string { return s[:len(s)/2] }) }, ErrDirectory, []string{"damaged"}},
-		{"an empty marker", func(t *testing.T, o *dirConfig) { edit(t, o, func(string) string { return "" }) }, ErrDirectory, []string{"damaged"}},
-		{"a flipped digit", func(t *testing.T, o *dirConfig) {
+		}, errs.ErrMembers, []string{"[1 2 3 4]", "[1 2 3]"}},
+		{"a truncated marker", func(t *testing.T, o *Config) { edit(t, o, func(s string) string { return s[:len(s)/2] }) }, errs.ErrDirectory, []string{"damaged"}},
+		{"an empty marker", func(t *testing.T, o *Config) { edit(t, o, func(string) string { return "" }) }, errs.ErrDirectory, []string{"damaged"}},
+		{"a flipped digit", func(t *testing.T, o *Config) {
 			edit(t, o, func(s string) string { return strings.Replace(s, `"epoch": 1`, `"epoch": 9`, 1) })
-		}, ErrDirectory, []string{"checksum"}},
-		{"a newer marker", func(t *testing.T, o *dirConfig) {
+		}, errs.ErrDirectory, []string{"checksum"}},
+		{"a newer marker", func(t *testing.T, o *Config) {
 			edit(t, o, func(s string) string { return strings.Replace(s, `"format": 1`, `"format": 2`, 1) })
-		}, ErrDirectory, []string{"format 2"}},
-		{"a lost marker", func(t *testing.T, o *dirConfig) { require.NoError(t, os.Remove(filepath.Join(o.Dir, manifestName))) }, ErrDirectory, []string{peerStoreName, "restore that file"}},
-		{"a lost marker, no members", func(t *testing.T, o *dirConfig) {
+		}, errs.ErrDirectory, []string{"format 2"}},
+		{"a lost marker", func(t *testing.T, o *Config) { require.NoError(t, os.Remove(filepath.Join(o.Dir, manifestName))) }, errs.ErrDirectory, []string{peerStoreName, "restore that file"}},
+		{"a lost marker, no members", func(t *testing.T, o *Config) {
 			require.NoError(t, os.Remove(filepath.Join(o.Dir, manifestName)))
 			o.Members = nil
-		}, ErrDirectory, []string{peerStoreName}},
-		{"a marker that cannot be read", func(t *testing.T, o *dirConfig) {
+		}, errs.ErrDirectory, []string{peerStoreName}},
+		{"a marker that cannot be read", func(t *testing.T, o *Config) {
 			require.NoError(t, os.Remove(filepath.Join(o.Dir, manifestName)))
 			require.NoError(t, os.Mkdir(filepath.Join(o.Dir, manifestName), 0o700))
-		}, ErrDirectory, nil},
-		{"a file in place of the directory", func(t *testing.T, o *dirConfig) {
+		}, errs.ErrDirectory, nil},
+		{"a file in place of the directory", func(t *testing.T, o *Config) {
 			o.Dir = filepath.Join(o.Dir, peerStoreName)
-		}, ErrDirectory, nil},
+		}, errs.ErrDirectory, nil},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			o := used(t)
 			before := listing(t, o.Dir)
 			tt.change(t, &o)
-			d, err := openDirectory(o)
+			d, err := Open(o)
 			require.ErrorIs(t, err, tt.is)
 			require.Nil(t, d)
 			for _, s := range tt.says {
 				require.ErrorContains(t, err, s)
 			}
-			if tt.is == ErrMembers || strings.HasPrefix(tt.name, "another") {
+			if tt.is == errs.ErrMembers || strings.HasPrefix(tt.name, "another") {
 				require.Equal(t, before, listing(t, o.Dir), "a refused start changes nothing")
 			}
 		})
 	}
 }
 
-func edit(t *testing.T, o *dirConfig, change func(string) string) {
+func edit(t *testing.T, o *Config, change func(string) string) {
 	t.Helper()
 	name := filepath.Join(o.Dir, manifestName)
 	raw, err := os.ReadFile(name)
@@ -131,19 +128,19 @@ func listing(t *testing.T, dir string) string {
 func TestMarkerAllows(t *testing.T) {
 	tests := []struct {
 		name   string
-		change func(t *testing.T, o *dirConfig)
+		change func(t *testing.T, o *Config)
 	}{
-		{"the same", func(*testing.T, *dirConfig) {}},
-		{"no members on a restart", func(_ *testing.T, o *dirConfig) { o.Members = nil }},
-		{"join on a restart", func(_ *testing.T, o *dirConfig) { o.Members, o.Join = nil, true }},
-		{"other addresses", func(_ *testing.T, o *dirConfig) {
+		{"the same", func(*testing.T, *Config) {}},
+		{"no members on a restart", func(_ *testing.T, o *Config) { o.Members = nil }},
+		{"join on a restart", func(_ *testing.T, o *Config) { o.Members, o.Join = nil, true }},
+		{"other addresses", func(_ *testing.T, o *Config) {
 			o.Members = map[uint64]string{1: "x:1", 2: "y:1", 3: "z:1"}
 		}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			o := used(t)
-			first, err := openDirectory(o)
+			first, err := Open(o)
 			require.NoError(t, err)
 			first.Release()
 			tt.change(t, &o)
@@ -162,16 +159,16 @@ func TestMarkerFirstStart(t *testing.T) {
 	t.Run("nothing to go by", func(t *testing.T) {
 		o := markerOptions(filepath.Join(t.TempDir(), "new"))
 		o.Members = nil
-		_, err := openDirectory(o)
-		require.ErrorIs(t, err, ErrOptions)
+		_, err := Open(o)
+		require.ErrorIs(t, err, errs.ErrOptions)
 		require.ErrorContains(t, err, "Members, or Join")
 		require.NoDirExists(t, o.Dir)
 	})
 	t.Run("foreign files", func(t *testing.T) {
 		o := markerOptions(t.TempDir())
 		require.NoError(t, os.WriteFile(filepath.Join(o.Dir, "thesis.txt"), nil, 0o600))
-		_, err := openDirectory(o)
-		require.ErrorIs(t, err, ErrDirectory)
+		_, err := Open(o)
+		require.ErrorIs(t, err, errs.ErrDirectory)
 		require.ErrorContains(t, err, "thesis.txt")
 	})
 	t.Run("a fresh mount", func(t *testing.T) {
@@ -186,8 +183,8 @@ func TestMarkerFirstStart(t *testing.T) {
 		d := useOnce(t, o)
 		require.True(t, d.identity.Joined)
 		require.Zero(t, d.identity.membersHash())
-		_, err := openDirectory(markerOptions(o.Dir))
-		require.ErrorIs(t, err, ErrMembers)
+		_, err := Open(markerOptions(o.Dir))
+		require.ErrorIs(t, err, errs.ErrMembers)
 	})
 }
 
@@ -195,7 +192,7 @@ func TestMarkerFirstStart(t *testing.T) {
 // on record, and throws away what its engine wrote, since nobody heard of it.
 func TestMarkerCutShort(t *testing.T) {
 	o := markerOptions(t.TempDir())
-	d, err := openDirectory(o)
+	d, err := Open(o)
 	require.NoError(t, err)
 	_, err = d.Boot()
 	require.NoError(t, err)
@@ -224,13 +221,13 @@ func TestUnfinishedFirstStartWithASnapshot(t *testing.T) {
 	require.NoError(t, os.MkdirAll(snapshot, 0o700))
 	require.NoError(t, d.update(func(m *manifestFile) { m.State = stateBootstrapping }))
 
-	_, err := InspectDirectory(o.Dir)
-	require.ErrorIs(t, err, ErrDirectory)
-	d, err = openDirectory(o)
+	_, err := Inspect(o.Dir)
+	require.ErrorIs(t, err, errs.ErrDirectory)
+	d, err = Open(o)
 	require.NoError(t, err)
 	defer d.Release()
 	_, err = d.Boot()
-	require.ErrorIs(t, err, ErrDirectory)
+	require.ErrorIs(t, err, errs.ErrDirectory)
 	require.ErrorContains(t, err, manifestName+" was restored from an older copy. Restore the files")
 	require.DirExists(t, snapshot)
 }
@@ -238,17 +235,17 @@ func TestUnfinishedFirstStartWithASnapshot(t *testing.T) {
 func TestMarkerLostRecord(t *testing.T) {
 	o := used(t)
 	require.NoError(t, os.Remove(filepath.Join(o.Dir, peerStoreName)))
-	d, err := openDirectory(o)
+	d, err := Open(o)
 	require.NoError(t, err)
 	defer d.Release()
 	_, err = d.Boot()
-	require.ErrorIs(t, err, ErrDirectory, "without its record a replica would trust a wiped one")
+	require.ErrorIs(t, err, errs.ErrDirectory, "without its record a replica would trust a wiped one")
 }
 
 func TestDirectoryInUse(t *testing.T) {
 	const holdEnv = "QUORUMLOCK_TEST_HOLD"
 	if dir := os.Getenv(holdEnv); dir != "" { // the child process
-		d, err := openDirectory(markerOptions(dir))
+		d, err := Open(markerOptions(dir))
 		require.NoError(t, err)
 		defer d.Release()
 		fmt.Println("held")
@@ -256,14 +253,14 @@ func TestDirectoryInUse(t *testing.T) {
 		return
 	}
 	o := used(t)
-	d, err := openDirectory(o)
+	d, err := Open(o)
 	require.NoError(t, err)
 	link := filepath.Join(t.TempDir(), "link")
 	require.NoError(t, os.Symlink(o.Dir, link))
 	other := o
 	other.Dir = link
-	_, err = openDirectory(other)
-	require.ErrorIs(t, err, ErrDirectory)
+	_, err = Open(other)
+	require.ErrorIs(t, err, errs.ErrDirectory)
 	require.ErrorContains(t, err, "in use by this process")
 	d.Release()
 	d.Release() // idempotent
@@ -276,76 +273,13 @@ func TestDirectoryInUse(t *testing.T) {
 	require.NoError(t, err)
 	defer child.KillAndWait()
 	require.Equal(t, "held\n", <-held)
-	_, err = openDirectory(o)
-	require.ErrorIs(t, err, ErrDirectory)
+	_, err = Open(o)
+	require.ErrorIs(t, err, errs.ErrDirectory)
 	require.ErrorContains(t, err, "in use by another process (pid ")
 	child.KillAndWait() // the lock is free at once
-	d, err = openDirectory(o)
+	d, err = Open(o)
 	require.NoError(t, err)
 	d.Release()
-}
-
-// childProcess runs one of the child roles in a process of its own. next
-// returns its next line; stop kills it, if it still runs, and waits.
-func childProcess(t *testing.T, role string, args ...string) (next func() string, stop func()) {
-	t.Helper()
-	return childProcessIn(t, nil, role, args...)
-}
-
-// childProcessIn is childProcess with what the system is to do for the child.
-func childProcessIn(t *testing.T, attr *syscall.SysProcAttr, role string, args ...string) (next func() string, stop func()) {
-	t.Helper()
-	cmd := exec.Command(os.Args[0], "-test.run=^TestChildProcess$")
-	cmd.Env = append(os.Environ(), "QUORUMLOCK_TEST_CHILD="+role, "QUORUMLOCK_TEST_ARGS="+strings.Join(args, "\n"))
-	cmd.SysProcAttr = attr
-	out, err := cmd.StdoutPipe()
-	require.NoError(t, err)
-	cmd.Stderr = os.Stderr
-	if os.Getenv("QUORUMLOCK_TEST_LOG") == "" {
-		cmd.Stderr = nil
-	}
-	err = cmd.Start()
-	if attr != nil && errors.Is(err, fs.ErrPermission) {
-		t.Skip("this user may not have namespaces of its own")
-	}
-	require.NoError(t, err)
-	stopped := false
-	stop = func() {
-		if !stopped {
-			stopped = true
-			_ = cmd.Process.Kill()
-			_ = cmd.Wait()
-		}
-	}
-	t.Cleanup(stop)
-	lines := bufio.NewScanner(out)
-	next = func() string {
-		hung := time.AfterFunc(enough, func() { _ = cmd.Process.Kill() })
-		defer func() { require.True(t, hung.Stop(), "child %q was silent for %v", role, enough) }()
-		for lines.Scan() {
-			if line, ok := strings.CutPrefix(lines.Text(), "> "); ok {
-				return line
-			}
-		}
-		return "ended"
-	}
-	require.Equal(t, "started", next(), "the child did not run role %q", role)
-	return next, stop
-}
-
-// childRoles are what TestChildProcess does when it runs as a child.
-var childRoles = map[string]func(args []string) error{}
-
-func TestChildProcess(t *testing.T) {
-	role := childRoles[os.Getenv("QUORUMLOCK_TEST_CHILD")]
-	if role == nil {
-		t.Skip("only runs as a child of other tests")
-	}
-	fmt.Println("> started")
-	if err := role(strings.Split(os.Getenv("QUORUMLOCK_TEST_ARGS"), "\n")); err != nil {
-		fmt.Println("> error:", err)
-	}
-	os.Exit(0)
 }
 
 // TestDirectoryNameIsSynced: a machine that loses its power must not lose the name of a
@@ -359,8 +293,8 @@ func TestDirectoryNameIsSynced(t *testing.T) {
 		return real(dir)
 	}
 	root := t.TempDir()
-	o := dirConfig{Dir: filepath.Join(root, "a", "b"), ReplicaID: 1, Cluster: "c", Members: map[uint64]string{1: "127.0.0.1:1"}}
-	d, err := openDirectory(o)
+	o := Config{Dir: filepath.Join(root, "a", "b"), ReplicaID: 1, Cluster: "c", Members: map[uint64]string{1: "127.0.0.1:1"}}
+	d, err := Open(o)
 	require.NoError(t, err)
 	unlockFile(d.lock)
 	openDirs.Lock()
@@ -371,9 +305,9 @@ func TestDirectoryNameIsSynced(t *testing.T) {
 	broken := errors.New("no sync")
 	syncDir = func(string) error { return broken }
 	o.Dir = filepath.Join(root, "c")
-	_, err = openDirectory(o)
+	_, err = Open(o)
 	require.ErrorIs(t, err, broken)
-	require.ErrorIs(t, err, ErrDirectory)
+	require.ErrorIs(t, err, errs.ErrDirectory)
 }
 
 // The marker of a directory is read by later versions, and its checksum covers the names and the

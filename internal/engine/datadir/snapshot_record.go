@@ -1,8 +1,10 @@
-package replica
+package datadir
 
 import (
 	"bytes"
 	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -14,28 +16,43 @@ import (
 	"github.com/lni/vfs"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
 // snapshotPartitions is the number of directories over which dragonboat spreads the groups' snapshots. Dragonboat calls
 // a Raft group a shard, and identifies a replica's part in it by a NodeInfo.
 const snapshotPartitions = 512
 
+// Dragonboat's numbers of execution workers and log partitions. They determine the layout of the log on disk, so
+// they can never change for an existing directory.
+const (
+	ExecShards = 1
+	LogShards  = 1
+)
+
+// DeploymentID returns the number by which dragonboat distinguishes clusters. It is never 0 or 1, which disable the
+// check.
+func DeploymentID(cluster string) uint64 {
+	sum := sha256.Sum256([]byte("cluster\x00" + cluster))
+	return binary.BigEndian.Uint64(sum[:]) | 2
+}
+
 // hostDir returns the directory in which dragonboat keeps the log and the snapshots. Its path contains the hostname of
 // the first start, which is in OriginalHostname if Hostname has been overridden.
-func (d *directory) hostDir() string {
+func (d *Dir) hostDir() string {
 	identity := &d.identity
-	return filepath.Join(d.file(dragonboatDirName), cmp.Or(identity.OriginalHostname, identity.Hostname), fmt.Sprintf("%020d", deploymentID(identity.Cluster)))
+	return filepath.Join(d.file(dragonboatDirName), cmp.Or(identity.OriginalHostname, identity.Hostname), fmt.Sprintf("%020d", DeploymentID(identity.Cluster)))
 }
 
 // snapshotsDir returns the directory that holds a subdirectory for each snapshot of a group.
-func (d *directory) snapshotsDir(group raftio.NodeInfo) string {
+func (d *Dir) snapshotsDir(group raftio.NodeInfo) string {
 	return filepath.Join(d.hostDir(), fmt.Sprintf("snapshot-part-%d", group.ShardID%snapshotPartitions),
 		fmt.Sprintf("snapshot-%d-%d", group.ShardID, group.ReplicaID))
 }
 
 // CheckEngine verifies that the log on disk is consistent with each group's snapshots in files. Call it before Boot,
 // which writes, so that a rejected directory can still be repaired.
-func (d *directory) CheckEngine(files, disk vfs.FS) error {
+func (d *Dir) CheckEngine(files, disk vfs.FS) error {
 	if d.identity.State == stateBootstrapping {
 		return nil
 	}
@@ -64,7 +81,7 @@ func (d *directory) CheckEngine(files, disk vfs.FS) error {
 }
 
 // checkLogOwner returns an error if the log belongs to another replica, and otherwise the groups in it.
-func (d *directory) checkLogOwner(log *raftlog.Store) ([]raftio.NodeInfo, error) {
+func (d *Dir) checkLogOwner(log *raftlog.Store) ([]raftio.NodeInfo, error) {
 	groups, err := log.ListNodeInfo()
 	for _, group := range groups {
 		if group.ReplicaID != d.identity.Replica {
@@ -77,7 +94,7 @@ func (d *directory) checkLogOwner(log *raftlog.Store) ([]raftio.NodeInfo, error)
 // recordedSnapshot verifies and returns the snapshot from which dragonboat would start a group, if any. Dragonboat
 // stops the process if that snapshot is missing or damaged, and deletes all others. See "Log and snapshots" in
 // docs/design/engine.md.
-func (d *directory) recordedSnapshot(log *raftlog.Store, group raftio.NodeInfo) (index uint64, file string, err error) {
+func (d *Dir) recordedSnapshot(log *raftlog.Store, group raftio.NodeInfo) (index uint64, file string, err error) {
 	record, err := log.GetSnapshot(group.ShardID, group.ReplicaID)
 	if err != nil {
 		return 0, "", d.damageError(err)
@@ -97,7 +114,7 @@ func (d *directory) recordedSnapshot(log *raftlog.Store, group raftio.NodeInfo) 
 	if record.Index == 0 {
 		return 0, "", nil
 	}
-	file = snapshotFile(filepath.Join(dir, fmt.Sprintf("snapshot-%016X", record.Index)))
+	file = SnapshotFile(filepath.Join(dir, fmt.Sprintf("snapshot-%016X", record.Index)))
 	if err := checkRecorded(file, &record); err != nil {
 		return 0, "", d.damageError(fmt.Errorf("the log depends on snapshot %s: %w", file, err))
 	}
@@ -106,7 +123,7 @@ func (d *directory) recordedSnapshot(log *raftlog.Store, group raftio.NodeInfo) 
 
 // checkSnapshotDir returns an error if the snapshot in dir contradicts the log in a way that no crash explains.
 // recordedIndex is the index of the newest snapshot that the log records.
-func (d *directory) checkSnapshotDir(dir string, recordedIndex uint64) error {
+func (d *Dir) checkSnapshotDir(dir string, recordedIndex uint64) error {
 	index, err := snapshotIndex(dir)
 	if err != nil {
 		return d.damageError(err)
@@ -119,17 +136,17 @@ func (d *directory) checkSnapshotDir(dir string, recordedIndex uint64) error {
 			return nil
 		}
 		if index == recordedIndex {
-			return fmt.Errorf("%w: %s is damaged. The log already records that snapshot, so delete that file", ErrDirectory, flag)
+			return fmt.Errorf("%w: %s is damaged. The log already records that snapshot, so delete that file", errs.ErrDirectory, flag)
 		}
-		return fmt.Errorf("%w: %s is damaged. The log does not use that snapshot, so delete %s", ErrDirectory, flag, dir)
+		return fmt.Errorf("%w: %s is damaged. The log does not use that snapshot, so delete %s", errs.ErrDirectory, flag, dir)
 	case !errors.Is(err, fs.ErrNotExist):
 		return d.damageError(err)
 	case index <= recordedIndex:
 		return nil
 	}
-	file := snapshotFile(dir)
+	file := SnapshotFile(dir)
 	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
-		return nil // its removal was interrupted: see removePendingSnapshot
+		return nil // its removal was interrupted: see RemovePendingSnapshot
 	}
 	return d.damageError(fmt.Errorf("the log in %s has no record of snapshot %s, so the log is older than the snapshot or was truncated",
 		filepath.Join(d.hostDir(), raftlog.Directory), file))

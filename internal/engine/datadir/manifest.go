@@ -1,4 +1,4 @@
-package replica
+package datadir
 
 import (
 	"cmp"
@@ -17,6 +17,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
 const manifestFormat = 1
@@ -60,8 +61,17 @@ func Exists(dir string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
+// StoredID returns the ID of the replica in dir, or 0 unless it was bootstrapped or removed.
+func StoredID(dir string) uint64 {
+	identity, err := readManifest(dir)
+	if err != nil || identity.State != stateBootstrapped && !identity.Removed {
+		return 0 // OpenUnused reports the read error, if any
+	}
+	return identity.Replica
+}
+
 // Identity returns what the directory contributes to the replica's handshakes. Call it after Boot, before any Mark method.
-func (d *directory) Identity() peer.Identity {
+func (d *Dir) Identity() peer.Identity {
 	m := &d.identity
 	return peer.Identity{
 		Cluster: m.Cluster, Replica: m.Replica, DiskID: m.diskID(), Groups: m.Groups,
@@ -73,15 +83,15 @@ func (d *directory) Identity() peer.Identity {
 
 // Origin returns the checksum of the backup that the cluster was restored from, and the former members at this replica's
 // address if it joined by discovery.
-func (d *directory) Origin() (backup string, replaces []uint64) {
+func (d *Dir) Origin() (backup string, replaces []uint64) {
 	return d.identity.Backup, d.discoveryStateIfCurrent().Replaces
 }
 
 // Joined reports whether the replica was added to a running cluster.
-func (d *directory) Joined() bool { return d.identity.Joined }
+func (d *Dir) Joined() bool { return d.identity.Joined }
 
 // InitialMembers returns their addresses, or none if the replica has joined. The caller must not modify the map.
-func (d *directory) InitialMembers() map[uint64]string { return d.identity.InitialMembers }
+func (d *Dir) InitialMembers() map[uint64]string { return d.identity.InitialMembers }
 
 // readManifest reads the manifest in dir. It returns an error matching fs.ErrNotExist if there is none.
 func readManifest(dir string) (manifestFile, error) {
@@ -92,14 +102,14 @@ func readManifest(dir string) (manifestFile, error) {
 	}
 	identity, err := decodeManifest(raw)
 	if err != nil {
-		return manifestFile{}, (&directory{path: dir}).damageError(fmt.Errorf("%s: %w", name, err))
+		return manifestFile{}, (&Dir{path: dir}).damageError(fmt.Errorf("%s: %w", name, err))
 	}
 	return identity, nil
 }
 
 // loadIdentity reads the manifest and validates cfg against it. If there is no manifest, it prepares a new
 // one in memory.
-func (d *directory) loadIdentity(cfg dirConfig) (err error) {
+func (d *Dir) loadIdentity(cfg Config) (err error) {
 	if d.identity, err = readManifest(d.path); errors.Is(err, fs.ErrNotExist) {
 		return d.initIdentity(cfg)
 	}
@@ -119,14 +129,14 @@ func (d *directory) loadIdentity(cfg dirConfig) (err error) {
 	}
 	if bootstrapped, given := max(d.identity.Groups, 1), max(cfg.Groups, 1); bootstrapped != given {
 		return fmt.Errorf("%w: Options.Groups is %d, but %s was bootstrapped with %d: the number of groups can never change",
-			ErrGroups, given, d.path, bootstrapped)
+			errs.ErrGroups, given, d.path, bootstrapped)
 	}
 	return errors.Join(d.checkAndUpdateMembers(cfg), d.checkRestore(cfg))
 }
 
 // checkAndUpdatePath rejects a directory that was moved while it contained snapshots. Dragonboat would look for them at
 // the old path when a peer needs one, and stop the process. Without snapshots, the new path is recorded.
-func (d *directory) checkAndUpdatePath() error {
+func (d *Dir) checkAndUpdatePath() error {
 	if d.identity.Path == d.path {
 		return nil
 	}
@@ -135,27 +145,39 @@ func (d *directory) checkAndUpdatePath() error {
 		return dirError(err)
 	}
 	if snapshot != "" {
-		return fmt.Errorf("%w: %s was moved here from %s: move it back, or mount it there", ErrDirectory, d.path, d.identity.Path)
+		return fmt.Errorf("%w: %s was moved here from %s: move it back, or mount it there", errs.ErrDirectory, d.path, d.identity.Path)
 	}
 	d.identity.Path = d.path
 	return nil
 }
 
+func (d *Dir) checkUnused(Config) (err error) {
+	switch d.identity, err = readManifest(d.path); {
+	case errors.Is(err, fs.ErrNotExist):
+		return d.checkEmpty()
+	case err != nil:
+		return err
+	case d.identity.State == stateBootstrapped || d.identity.Removed:
+		return fmt.Errorf("%w: another process has just started replica %d in %s", errs.ErrDirectory, d.identity.Replica, d.path)
+	}
+	return nil
+}
+
 // checkEmpty returns an error if the directory, which has no manifest, contains data.
-func (d *directory) checkEmpty() error {
+func (d *Dir) checkEmpty() error {
 	entries, err := os.ReadDir(d.path)
 	if err != nil {
 		return dirError(err)
 	}
 	if names := dataFileNames(entries); len(names) > 0 {
 		return fmt.Errorf("%w: %s has no %s but holds %s: if it is a replica's, restore that file; "+
-			"if not, use an empty directory", ErrDirectory, d.path, manifestName, strings.Join(names, ", "))
+			"if not, use an empty directory", errs.ErrDirectory, d.path, manifestName, strings.Join(names, ", "))
 	}
 	return nil
 }
 
 // initIdentity prepares the manifest for an empty directory.
-func (d *directory) initIdentity(cfg dirConfig) error {
+func (d *Dir) initIdentity(cfg Config) error {
 	if err := d.checkEmpty(); err != nil {
 		return err
 	}
@@ -165,7 +187,7 @@ func (d *directory) initIdentity(cfg dirConfig) error {
 	}
 	if d.deployment == raft.WithPeers { // the replica ID and disk ID were already agreed with the peers, and are in d.discovery
 		if diskID = d.discovery.DiskID; d.discovery.Replica != cfg.ReplicaID {
-			return fmt.Errorf("%w: %s has changed while replica %d was starting in it", ErrDirectory, d.path, cfg.ReplicaID)
+			return fmt.Errorf("%w: %s has changed while replica %d was starting in it", errs.ErrDirectory, d.path, cfg.ReplicaID)
 		}
 	}
 	d.identity = manifestFile{
@@ -174,23 +196,23 @@ func (d *directory) initIdentity(cfg dirConfig) error {
 		Cluster:    cfg.Cluster,
 		Replica:    cfg.ReplicaID,
 		DiskID:     diskID.String(),
-		ExecShards: execShards,
-		LogShards:  logShards,
+		ExecShards: ExecShards,
+		LogShards:  LogShards,
 	}
 	return d.applyFirstStartOptions(cfg)
 }
 
-func (d *directory) applyFirstStartOptions(cfg dirConfig) error {
+func (d *Dir) applyFirstStartOptions(cfg Config) error {
 	host, err := hostname()
 	if err != nil {
-		return fmt.Errorf("%w: hostname: %w", ErrDirectory, err)
+		return fmt.Errorf("%w: hostname: %w", errs.ErrDirectory, err)
 	}
 	d.identity.OriginalHostname = ""
 	if cfg.Host != "" {
 		host, d.identity.OriginalHostname = cfg.Host, host
 	}
 	if len(cfg.Members) == 0 && !cfg.Join {
-		return fmt.Errorf("%w: the first start in %s was not completed: it needs Members, or Join, again", ErrOptions, d.path)
+		return fmt.Errorf("%w: the first start in %s was not completed: it needs Members, or Join, again", errs.ErrOptions, d.path)
 	}
 	d.identity.Hostname, d.identity.Path = host, d.path
 	if cfg.RestoreErr != nil {
@@ -206,29 +228,29 @@ func (d *directory) applyFirstStartOptions(cfg dirConfig) error {
 
 // checkOwnerAndLayout verifies that the directory belongs to this cluster, replica and host, that the replica was not
 // removed, and that this release uses the same layout on disk.
-func (d *directory) checkOwnerAndLayout(cfg dirConfig) error {
+func (d *Dir) checkOwnerAndLayout(cfg Config) error {
 	identity := d.identity
 	host, err := hostname()
 	if err != nil {
-		return fmt.Errorf("%w: hostname: %w", ErrDirectory, err)
+		return fmt.Errorf("%w: hostname: %w", errs.ErrDirectory, err)
 	}
 	switch {
 	case identity.Cluster != cfg.Cluster && cfg.Restore != "":
 		return fmt.Errorf("%w: %s belongs to cluster %q, not %q: a backup is restored into empty directories, so set this one aside",
-			ErrDirectory, d.path, identity.Cluster, cfg.Cluster)
+			errs.ErrDirectory, d.path, identity.Cluster, cfg.Cluster)
 	case identity.Cluster != cfg.Cluster:
-		return fmt.Errorf("%w: %s belongs to cluster %q, not %q: correct Options.Cluster or Options.Dir", ErrDirectory, d.path, identity.Cluster, cfg.Cluster)
+		return fmt.Errorf("%w: %s belongs to cluster %q, not %q: correct Options.Cluster or Options.Dir", errs.ErrDirectory, d.path, identity.Cluster, cfg.Cluster)
 	case identity.Replica != cfg.ReplicaID:
-		return fmt.Errorf("%w: %s belongs to replica %d, not %d: correct Options.ReplicaID or Options.Dir", ErrDirectory, d.path, identity.Replica, cfg.ReplicaID)
+		return fmt.Errorf("%w: %s belongs to replica %d, not %d: correct Options.ReplicaID or Options.Dir", errs.ErrDirectory, d.path, identity.Replica, cfg.ReplicaID)
 	case identity.Removed:
 		return d.RemovedError()
 	case identity.State == stateBootstrapped && !d.checkAndUpdateHost(cfg.Host, host):
 		return fmt.Errorf("%w: %s belongs to host %q, but this host is %q. Give the host (or the container) its old name. "+
 			"Or, if the directory belongs here and no other process has it or a copy of it, set Options.Host to %q. "+
-			"Or abandon this replica and start one under a new replica id", ErrDirectory, d.path, identity.Hostname, cmp.Or(cfg.Host, host), identity.Hostname)
-	case identity.ExecShards != execShards || identity.LogShards != logShards:
+			"Or abandon this replica and start one under a new replica id", errs.ErrDirectory, d.path, identity.Hostname, cmp.Or(cfg.Host, host), identity.Hostname)
+	case identity.ExecShards != ExecShards || identity.LogShards != LogShards:
 		return fmt.Errorf("%w: %s was created with %d execution workers and %d log partitions, but this release uses %d and %d: run the release that created it",
-			ErrDirectory, d.path, identity.ExecShards, identity.LogShards, execShards, logShards)
+			errs.ErrDirectory, d.path, identity.ExecShards, identity.LogShards, ExecShards, LogShards)
 	}
 	return nil
 }
@@ -237,7 +259,7 @@ func (d *directory) checkOwnerAndLayout(cfg dirConfig) error {
 // hostOption (Options.Host) or the actual hostname. If hostOption is set, it replaces the recorded Hostname, and
 // OriginalHostname keeps the first one. Options.Host may therefore be set to any value the first time, as long as the
 // actual hostname still matches. It cannot be changed to another value afterward.
-func (d *directory) checkAndUpdateHost(hostOption, hostname string) bool {
+func (d *Dir) checkAndUpdateHost(hostOption, hostname string) bool {
 	identity := &d.identity
 	if identity.Hostname != hostOption && (identity.Hostname != hostname || hostOption != "" && identity.OriginalHostname != "") {
 		return false
@@ -250,18 +272,18 @@ func (d *directory) checkAndUpdateHost(hostOption, hostname string) bool {
 }
 
 // checkAndUpdateMembers verifies that the IDs of the initial members are unchanged, and adopts their new addresses.
-func (d *directory) checkAndUpdateMembers(cfg dirConfig) error {
+func (d *Dir) checkAndUpdateMembers(cfg Config) error {
 	if len(cfg.Members) == 0 {
 		return nil
 	}
 	if d.identity.Joined {
 		return fmt.Errorf("%w: replica %d joined the cluster later: leave Members empty, and put current addresses of others in Contacts",
-			ErrMembers, cfg.ReplicaID)
+			errs.ErrMembers, cfg.ReplicaID)
 	}
 	bootstrapped, given := slices.Sorted(maps.Keys(d.identity.InitialMembers)), slices.Sorted(maps.Keys(cfg.Members))
 	if !slices.Equal(bootstrapped, given) {
 		return fmt.Errorf("%w: Members names replicas %v, but %s was bootstrapped with %v: "+
-			"Members are the initial members and never change; only their addresses may. docs/FIRST-HOUR.md says how a cluster grows", ErrMembers, given, d.path, bootstrapped)
+			"Members are the initial members and never change; only their addresses may. docs/FIRST-HOUR.md says how a cluster grows", errs.ErrMembers, given, d.path, bootstrapped)
 	}
 	d.identity.InitialMembers = maps.Clone(cfg.Members)
 	return nil
@@ -269,7 +291,7 @@ func (d *directory) checkAndUpdateMembers(cfg dirConfig) error {
 
 // checkRestore verifies that the configured backup, if any, is the one from which the directory was bootstrapped. The
 // backup is needed only for the first start, so the file may be missing later.
-func (d *directory) checkRestore(cfg dirConfig) error {
+func (d *Dir) checkRestore(cfg Config) error {
 	switch {
 	case cfg.Restore == "" || errors.Is(cfg.RestoreErr, fs.ErrNotExist) && d.identity.Backup != "":
 		return nil
@@ -277,17 +299,17 @@ func (d *directory) checkRestore(cfg dirConfig) error {
 		return nil
 	case d.identity.Backup == "":
 		return fmt.Errorf("%w: %s holds a replica already: a backup is restored by initial members with empty directories (Options.Restore)",
-			ErrDirectory, d.path)
+			errs.ErrDirectory, d.path)
 	case cfg.RestoreErr != nil:
 		return cfg.RestoreErr
 	case d.identity.Backup != cfg.BackupChecksum:
 		return fmt.Errorf("%w: %s was bootstrapped from backup %.8s, and %s is backup %.8s",
-			ErrDirectory, d.path, d.identity.Backup, cfg.Restore, cfg.BackupChecksum)
+			errs.ErrDirectory, d.path, d.identity.Backup, cfg.Restore, cfg.BackupChecksum)
 	}
 	return nil
 }
 
-func (d *directory) save() error {
+func (d *Dir) save() error {
 	identity := d.identity // a copy, since encoding writes to the checksum field
 	return writeChecksummed(d.file(manifestName), &identity, indentedJSON)
 }
@@ -320,8 +342,6 @@ func decodeManifest(raw []byte) (manifestFile, error) {
 	}
 	return identity, nil
 }
-
-func sortedIDs(members map[uint64]string) []uint64 { return slices.Sorted(maps.Keys(members)) }
 
 // membersHash returns a hash that distinguishes clusters that were bootstrapped with different replica IDs or from
 // different backups. It excludes the addresses, which may change. It is 0 for a replica that joined later.

@@ -1,4 +1,4 @@
-package replica
+package datadir
 
 import (
 	"errors"
@@ -15,12 +15,13 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
 // A Stopped gives read access to the data directory of a replica that is not running. It holds the directory's lock, so
 // that no replica can start there.
 type Stopped struct {
-	dir    *directory
+	dir    *Dir
 	log    *raftlog.Store
 	shards []raftio.NodeInfo // dragonboat's shard and replica ID for each Raft group
 }
@@ -64,7 +65,7 @@ func (s *Stopped) Groups() int { return len(s.shards) }
 func (s *Stopped) Replay(group int, m raft.StateMachine, payloadOf func(raftpb.Entry) ([]byte, error)) (index, term uint64, err error) {
 	index, term, err = s.replay(s.shards[group], m, payloadOf)
 	if err != nil {
-		return 0, 0, fmt.Errorf("%w: group %d: %w", ErrDirectory, s.shards[group].ShardID-1, err)
+		return 0, 0, fmt.Errorf("%w: group %d: %w", errs.ErrDirectory, s.shards[group].ShardID-1, err)
 	}
 	return index, term, nil
 }
@@ -88,26 +89,26 @@ func (s *Stopped) replay(shard raftio.NodeInfo, m raft.StateMachine, payloadOf f
 }
 
 // openStoppedDirectory locks the directory of a replica that is not running, and reads its manifest.
-func openStoppedDirectory(dir string) (*directory, error) {
+func openStoppedDirectory(dir string) (*Dir, error) {
 	path, err := resolvePath(dir)
 	if err != nil {
 		return nil, dirError(err)
 	}
-	d := &directory{path: path}
+	d := &Dir{path: path}
 	raw, err := os.ReadFile(d.file(manifestName))
 	if err != nil {
-		return nil, fmt.Errorf("%w: %s is not the directory of a replica: %w", ErrDirectory, path, err)
+		return nil, fmt.Errorf("%w: %s is not the directory of a replica: %w", errs.ErrDirectory, path, err)
 	}
 	if d.identity, err = decodeManifest(raw); err != nil {
 		return nil, d.damageError(fmt.Errorf("%s: %w", d.file(manifestName), err))
 	}
 	if d.identity.State != stateBootstrapped {
-		return nil, fmt.Errorf("%w: replica %d in %s has never been part of a cluster", ErrDirectory, d.identity.Replica, path)
+		return nil, fmt.Errorf("%w: replica %d in %s has never been part of a cluster", errs.ErrDirectory, d.identity.Replica, path)
 	}
 	openDirs.Lock()
 	defer openDirs.Unlock()
 	if id, used := openDirs.by[path]; used {
-		return nil, fmt.Errorf("%w: %s is in use by this process, as replica %d", ErrDirectory, path, id)
+		return nil, fmt.Errorf("%w: %s is in use by this process, as replica %d", errs.ErrDirectory, path, id)
 	}
 	d.lock, err = lockDirectory(path, os.O_RDWR|os.O_CREATE)
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) { // a disk salvaged from a lost cluster may be mounted read-only
@@ -121,7 +122,7 @@ func openStoppedDirectory(dir string) (*directory, error) {
 }
 
 // openLogReadOnly finds the log below dragonboat's directory and opens it read-only.
-func (d *directory) openLogReadOnly() (*raftlog.Store, error) {
+func (d *Dir) openLogReadOnly() (*raftlog.Store, error) {
 	dragonboatDir, found := d.EngineDir(), ""
 	err := filepath.WalkDir(dragonboatDir, func(path string, e fs.DirEntry, err error) error {
 		if err == nil && e.IsDir() && e.Name() == raftlog.Directory {
@@ -168,20 +169,4 @@ func replayLog(log *raftlog.Store, shard raftio.NodeInfo, from uint64, m raft.St
 			m.Apply([]raft.Entry{{Index: e.Index, Cmd: cmd}})
 		}
 	}
-}
-
-// PayloadOf returns the proposed command in e, or nil for dragonboat's internal entries. It strips the proposal ID by
-// which the proposer recognized its entry.
-func PayloadOf(e raftpb.Entry) ([]byte, error) {
-	switch {
-	case e.Type == raftpb.ConfigChangeEntry || e.Type == raftpb.MetadataEntry || len(e.Cmd) == 0:
-		return nil, nil
-	case e.Type == raftpb.EncodedEntry && e.Cmd[0] != plainEncoding: // the header byte has version, compression and session bits, all 0 here
-		return nil, fmt.Errorf("entry %d has an unknown encoding, %#x", e.Index, e.Cmd[0])
-	case e.Type == raftpb.EncodedEntry:
-		_, cmd := splitProposalID(e.Cmd[encodingHeaderLen:])
-		return cmd, nil
-	}
-	_, cmd := splitProposalID(e.Cmd)
-	return cmd, nil
 }

@@ -1,4 +1,4 @@
-package replica
+package datadir
 
 import (
 	"errors"
@@ -7,6 +7,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
 // A DirectoryInfo describes the owner and the contents of a replica's data directory.
@@ -36,11 +37,11 @@ type GroupInfo struct {
 	SnapshotFile string `json:"snapshotFile,omitempty"`
 }
 
-// InspectDirectory describes the data directory of a stopped replica. It verifies the files as a start would, and
+// Inspect describes the data directory of a stopped replica. It verifies the files as a start would, and
 // modifies only the file that locks the directory.
 //
 // It returns an error matching ErrDirectory if dir does not belong to a replica, is in use, or is damaged.
-func InspectDirectory(dir string) (DirectoryInfo, error) {
+func Inspect(dir string) (DirectoryInfo, error) {
 	s, err := OpenStopped(dir)
 	if err != nil {
 		return DirectoryInfo{}, err
@@ -55,7 +56,7 @@ func InspectDirectory(dir string) (DirectoryInfo, error) {
 		info.Peers = store.Addresses()
 		info.Groups, err = s.groups()
 	}
-	if err != nil && !errors.Is(err, ErrDirectory) {
+	if err != nil && !errors.Is(err, errs.ErrDirectory) {
 		err = d.damageError(err)
 	}
 	if err == nil {
@@ -63,7 +64,7 @@ func InspectDirectory(dir string) (DirectoryInfo, error) {
 	}
 	if err == nil {
 		// ErrWiped also covers an older copy of the log, which the directory's record of its starts reveals.
-		if _, err = d.readBootHistory(); errors.Is(err, ErrWiped) {
+		if _, err = d.readBootHistory(); errors.Is(err, errs.ErrWiped) {
 			err = dirError(err)
 		}
 	}

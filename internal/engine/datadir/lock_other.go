@@ -1,6 +1,6 @@
 //go:build !unix && !windows
 
-package replica
+package datadir
 
 import (
 	"errors"

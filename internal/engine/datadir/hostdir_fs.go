@@ -1,4 +1,4 @@
-package replica
+package datadir
 
 import (
 	"errors"
@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/lni/vfs"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
 // A hostDirFS keeps dragonboat's files in one place when the hostname changes. Dragonboat puts the operating system's
@@ -29,14 +31,14 @@ const hostnameFileName = "dragonboat.ds"
 
 // PrepareEngine makes dragonboat's files ready for its start. It takes the file systems of the snapshots and of the log,
 // and returns those that dragonboat must use.
-func (d *directory) PrepareEngine(files, log vfs.FS, logger *slog.Logger) (_, _ vfs.FS, err error) {
+func (d *Dir) PrepareEngine(files, log vfs.FS, logger *slog.Logger) (_, _ vfs.FS, err error) {
 	root, original := d.EngineDir(), d.identity.OriginalHostname
 	if err := removeDamagedFlagFiles(root, logger); err != nil || original == "" {
 		return files, log, err
 	}
 	current, err := os.Hostname() // the same call that dragonboat makes
 	if err != nil {
-		return nil, nil, fmt.Errorf("%w: hostname: %w", ErrDirectory, err)
+		return nil, nil, fmt.Errorf("%w: hostname: %w", errs.ErrDirectory, err)
 	}
 	// Without this file dragonboat starts under any hostname. Its other settings are also in the manifest.
 	if err := os.Remove(filepath.Join(root, hostnameFileName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
