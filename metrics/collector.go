@@ -15,10 +15,11 @@ import (
 // A Collector exports one node's metrics. It is safe for concurrent use. After the node is closed, it exports the final
 // values, and reports that the node is not a leader.
 type Collector struct {
-	node        *quorumlock.Node
-	numBusiest  int  // how many of the most requested names are exported
-	labelByName bool // label those by name instead of by rank
-	groups      []groupMetric
+	node       *quorumlock.Node
+	numBusiest int    // how many of the most requested names are exported
+	busiestBy  string // their label: "rank" or "name". With both, a name would have a series for each rank that it ever had
+	busiest    *prometheus.Desc
+	groups     []groupMetric
 }
 
 // An Option changes a default of New.
@@ -33,18 +34,19 @@ func Busiest(names int) Option {
 // ByName labels the busiest locks by name instead of by rank. Every name that was ever among them then becomes a series
 // in Prometheus. Do not use it if there are many names, or if they are confidential.
 func ByName() Option {
-	return func(c *Collector) { c.labelByName = true }
+	return func(c *Collector) { c.busiestBy = "name" }
 }
 
 // New returns a collector for a node, and enables the node's statistics. Earlier events are not counted, except those
 // of jobs and elections.
 func New(node *quorumlock.Node, opts ...Option) *Collector {
-	c := &Collector{node: node, numBusiest: 10, groups: groupMetrics(len(node.Status().Groups) > 1)}
+	c := &Collector{node: node, numBusiest: 10, busiestBy: "rank", groups: groupMetrics(len(node.Status().Groups) > 1)}
 	for _, o := range opts {
 		if o != nil {
 			o(c)
 		}
 	}
+	c.busiest = desc("busiest_calls", "Acquires of the most requested lock names in this process; older calls count for less.", c.busiestBy)
 	node.Stats() // the first call starts the counting
 	return c
 }
@@ -59,13 +61,13 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	for _, m := range c.groups {
 		out <- m.desc
 	}
-	out <- refusals
-	out <- lost
-	for _, d := range []*prometheus.Desc{quotaUsed, quotaLimit, quotaRefusals, lastContact, memberChanges, certificateStart, certificateExpiry, build} {
+	for _, d := range []*prometheus.Desc{
+		refusals, lost, c.busiest, quotaUsed, quotaLimit, quotaRefusals,
+		lastContact, memberChanges, certificateStart, certificateExpiry, build,
+		jobLastSuccess, jobDue, jobLastDuration, jobFailures, jobSkips, electionLeading, electionFailures,
+	} {
 		out <- d
 	}
-	out <- c.busiestDesc()
-	describeJobsAndElections(out)
 }
 
 // Collect sends the current value of each metric. It reads only local state.
@@ -79,10 +81,8 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	c.collectGroups(out, &current.Status)
 	collectJobsAndElections(out, &current.Stats)
 	out <- prometheus.MustNewConstMetric(build, prometheus.GaugeValue, 1, version())
-	if until := current.Certificate; !until.IsZero() {
-		out <- prometheus.MustNewConstMetric(certificateStart, prometheus.GaugeValue, float64(current.CertificateStart.Unix()))
-		out <- prometheus.MustNewConstMetric(certificateExpiry, prometheus.GaugeValue, float64(until.Unix()))
-	}
+	collectTime(out, certificateStart, current.CertificateStart)
+	collectTime(out, certificateExpiry, current.Certificate)
 	for _, r := range current.Health.Replicas {
 		if !r.LastContact.IsZero() {
 			out <- prometheus.MustNewConstMetric(lastContact, prometheus.GaugeValue, max(time.Since(r.LastContact).Seconds(), 0), strconv.FormatUint(r.ID, 10))
@@ -104,32 +104,35 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	}
 	for i, b := range current.Busiest[:min(c.numBusiest, len(current.Busiest))] {
 		label := strconv.Itoa(i + 1)
-		if c.labelByName {
+		if c.busiestBy == "name" {
 			label = b.Name
 		}
-		out <- prometheus.MustNewConstMetric(c.busiestDesc(), prometheus.GaugeValue, float64(b.Calls), label)
+		out <- prometheus.MustNewConstMetric(c.busiest, prometheus.GaugeValue, float64(b.Calls), label)
+	}
+}
+
+// collectTime omits an unknown time, since a zero would look decades old.
+func collectTime(out chan<- prometheus.Metric, d *prometheus.Desc, t time.Time, labels ...string) {
+	if !t.IsZero() {
+		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(t.Unix()), labels...)
 	}
 }
 
 // collectGroups exports the per-group metrics of each Raft group.
 func (c *Collector) collectGroups(out chan<- prometheus.Metric, s *quorumlock.Status) {
-	emit := func(g quorumlock.GroupStatus, label ...string) {
+	for i, g := range s.Groups {
+		var labels []string
+		if len(s.Groups) > 1 {
+			labels = []string{strconv.Itoa(i)}
+		}
 		if s.Err != nil {
 			g.Leader = 0 // a failed node's last known leader is stale, and may be the node itself
 		}
 		for _, m := range c.groups {
-			if m.replicaOnly && s.Client {
-				continue
+			if !m.replicaOnly || !s.Client {
+				out <- prometheus.MustNewConstMetric(m.desc, prometheus.GaugeValue, m.value(&g, s.ReplicaID), labels...)
 			}
-			out <- prometheus.MustNewConstMetric(m.desc, prometheus.GaugeValue, m.value(&g, s.ReplicaID), label...)
 		}
-	}
-	if len(s.Groups) == 1 {
-		emit(s.Groups[0])
-		return
-	}
-	for i := range s.Groups {
-		emit(s.Groups[i], strconv.Itoa(i))
 	}
 }
 
@@ -150,16 +153,6 @@ func collectQuota(out chan<- prometheus.Metric, use *quorumlock.QuotaUse) {
 		emit(quotaUsed, prometheus.GaugeValue, float64(use.Waiters), quorumlock.QuotaWaiters)
 		emit(quotaLimit, prometheus.GaugeValue, float64(q.Waiters), quorumlock.QuotaWaiters)
 	}
-}
-
-// busiestDesc describes the busiest_calls metric. It has either a rank or a name label: with both, each name would
-// create a series for every rank that it ever had.
-func (c *Collector) busiestDesc() *prometheus.Desc {
-	label := "rank"
-	if c.labelByName {
-		label = "name"
-	}
-	return desc("busiest_calls", "Acquires of the most requested lock names in this process; older calls count for less.", label)
 }
 
 // A sample is a node's statistics and status at one scrape.

@@ -18,21 +18,10 @@ var (
 	electionFailures = desc("election_failures_total", "Terms of this process that were lost, or that an error of the function or the health check ended.", "name")
 )
 
-func describeJobsAndElections(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{jobLastSuccess, jobDue, jobLastDuration, jobFailures, jobSkips, electionLeading, electionFailures} {
-		out <- d
-	}
-}
-
-// collectJobsAndElections omits unknown times, since a zero would look overdue by decades.
 func collectJobsAndElections(out chan<- prometheus.Metric, s *quorumlock.Stats) {
 	for name, j := range s.Jobs {
-		if !j.LastSuccess.IsZero() {
-			out <- prometheus.MustNewConstMetric(jobLastSuccess, prometheus.GaugeValue, float64(j.LastSuccess.Unix()), name)
-		}
-		if !j.Due.IsZero() {
-			out <- prometheus.MustNewConstMetric(jobDue, prometheus.GaugeValue, float64(j.Due.Unix()), name)
-		}
+		collectTime(out, jobLastSuccess, j.LastSuccess, name)
+		collectTime(out, jobDue, j.Due, name)
 		if j.LastDuration > 0 {
 			out <- prometheus.MustNewConstMetric(jobLastDuration, prometheus.GaugeValue, j.LastDuration.Seconds(), name)
 		}
