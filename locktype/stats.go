@@ -25,6 +25,12 @@ type Stats struct {
 
 	MemberChanges map[Step]uint64 // number of membership changes by Step: a replica was added, removed or promoted; see Status.MemberChanges
 
+	// Foundings counts the clusters that this instance (Options.Discover) has founded, alone or with others, also before
+	// Since. Joining a cluster does not count, nor does a founding that fails before the end of its grace period.
+	Foundings uint64
+	// Founded is the end of the grace period of the instance's cluster, or zero until then. All its instances have the same.
+	Founded time.Time
+
 	// Regrants counts the Grants that needed no log entry, because this process had kept the lock cached after its last
 	// release. The option Linger enables this caching.
 	Regrants uint64

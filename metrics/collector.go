@@ -38,7 +38,7 @@ func ByName() Option {
 }
 
 // New returns a collector for a node, and enables the node's statistics. Earlier events are not counted, except those
-// of jobs and elections.
+// of jobs, elections and foundings.
 func New(node *quorumlock.Node, opts ...Option) *Collector {
 	c := &Collector{node: node, numBusiest: 10, busiestBy: "rank", groups: groupMetrics(len(node.Status().Groups) > 1)}
 	for _, o := range opts {
@@ -63,7 +63,7 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	}
 	for _, d := range []*prometheus.Desc{
 		refusals, lost, c.busiest, quotaUsed, quotaLimit, quotaRefusals,
-		lastContact, memberChanges, certificateStart, certificateExpiry, build,
+		lastContact, memberChanges, founded, certificateStart, certificateExpiry, build,
 		jobLastSuccess, jobDue, jobLastDuration, jobFailures, jobSkips, electionLeading, electionFailures,
 	} {
 		out <- d
@@ -81,6 +81,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	c.collectGroups(out, &current.Status)
 	collectJobsAndElections(out, &current.Stats)
 	out <- prometheus.MustNewConstMetric(build, prometheus.GaugeValue, 1, version())
+	collectTime(out, founded, current.Founded)
 	collectTime(out, certificateStart, current.CertificateStart)
 	collectTime(out, certificateExpiry, current.Certificate)
 	for _, r := range current.Health.Replicas {
@@ -177,6 +178,7 @@ var (
 	lost     = desc("holds_lost_total", "Holds of this process that were lost rather than released, by cause.", "cause")
 
 	lastContact = desc("last_contact_seconds", "Time since this replica or the leader last heard from a voter.", "replica")
+	founded     = desc("founded_timestamp_seconds", "Time from which this instance's cluster could grant locks. Only exported with Options.Discover.")
 	build       = desc("build_info", "Always 1, labeled with the version of quorumlock that this process was built with.", "version")
 
 	certificateStart  = desc("certificate_start_timestamp_seconds", "Time from which this replica's TLS certificate is valid.")
@@ -205,6 +207,7 @@ var unlabeledMetrics = []unlabeledMetric{
 	counter("late_renewals_total", "Times that the renewal of a session of this process was overdue.", func(r *sample) uint64 { return r.LateRenewals }),
 	counter("expiries_total", "Sessions of any process that ended because they were not renewed.", func(r *sample) uint64 { return r.Expiries }),
 	counter("leader_changes_total", "Leader changes that this node has seen.", func(r *sample) uint64 { return r.LeaderChanges }),
+	counter("foundings_total", "Clusters that this instance has founded, alone or with others. Only counted with Options.Discover.", func(r *sample) uint64 { return r.Foundings }),
 
 	durationHistogram("wait_seconds", "Time from an acquire of this process to its grant.", func(r *sample) *quorumlock.Histogram { return &r.Stats.Waits }),
 	durationHistogram("hold_seconds", "Time from a grant to this process until the lock was free again.", func(r *sample) *quorumlock.Histogram { return &r.Stats.Holds }),

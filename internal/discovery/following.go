@@ -21,15 +21,28 @@ type following struct {
 	ctx     context.Context // ends when the instance gives the cluster up
 	cancel  context.CancelFunc
 	ran     bool     // the instance has learned that the cluster grants locks
+	adopted bool     // the cluster was founded without the instance
 	killed  []string // see roles.Killed; kept for when the instance leads
 
 	leader   string        // its address, or ""
 	quorumAt time.Duration // when a replica last reported a quorum
 	since    time.Duration // when the instance began to follow the cluster
+
+	foundings uint64 // see locktype.Stats; includes earlier clusters
 }
 
 // quiet returns for how long the cluster has had its chance to report a quorum, and has not.
 func (f *following) quiet(now time.Duration) time.Duration { return now - max(f.quorumAt, f.since) }
+
+// Foundings returns the fields Foundings and Founded of locktype.Stats.
+func (in *Instance) Foundings() (count uint64, founded time.Time) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.following.ran {
+		founded = time.UnixMilli(in.following.cluster.Start)
+	}
+	return in.following.foundings, founded
+}
 
 // hasLeaderLocked reports whether the instance is in contact with a leader, through its replica or through reports.
 func (in *Instance) hasLeaderLocked() bool {
@@ -65,6 +78,9 @@ func (in *Instance) learnLocked(r *report, listsUs bool) {
 		in.signalLocked()
 	}
 	if r.running() && !f.ran {
+		if !f.adopted {
+			f.foundings++
+		}
 		f.ran, in.carryover = true, backup.Carryover{}
 		in.replaced, in.predecessor = cmp.Or(in.predecessor, in.replaced), ""
 		in.sightings.forgetBefore(f.cluster)
@@ -130,6 +146,7 @@ func (in *Instance) maybeAdoptLocked(r *report, listsUs bool) bool {
 	}
 	in.predecessor = ""
 	in.followLocked(r.Cluster)
+	f.adopted = true
 	return true
 }
 
@@ -163,7 +180,7 @@ func (in *Instance) abandonLocked() {
 		f.cancel()
 		in.cfg.Client.OnClusterAbandoned()
 	}
-	*f = following{quorumAt: f.quorumAt, since: in.Uptime()}
+	*f = following{quorumAt: f.quorumAt, since: in.Uptime(), foundings: f.foundings}
 	in.founding, in.waiting, in.observed.summary = false, "", nil
 	in.giveUpResumingLocked("no instance has run throughout the restart, and not all have answered soon after it")
 	in.revision++

@@ -177,12 +177,13 @@ func TestQueriesAreAnswered(t *testing.T) {
 		labels  []string // that are not there
 		empty   []string // because there is nothing to show
 	}{
-		{"one group", func(*quorumlock.Options) {}, nil, []string{"group", "name"}, []string{"Quota usage A", "Quota refusals A", "Time until certificate expiry A", "Time until certificate expiry B"}},
+		{"one group", func(*quorumlock.Options) {}, nil, []string{"group", "name"}, []string{"Quota usage A", "Quota refusals A", "Time until certificate expiry A", "Time until certificate expiry B", "Cluster age A"}},
 		{"three groups, with quotas and names", func(o *quorumlock.Options) {
 			o.Groups, o.Quotas = 3, []quorumlock.Quota{{Prefix: "few/", Holds: 1}}
-		}, []metrics.Option{metrics.ByName()}, []string{"rank"}, []string{"Time until certificate expiry A", "Time until certificate expiry B"}},
+		}, []metrics.Option{metrics.ByName()}, []string{"rank"}, []string{"Time until certificate expiry A", "Time until certificate expiry B", "Cluster age A"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
 			s := newScene(t, c.options, c.opts...)
 			for range 5 { // a rate interval
 				s.scrape(t)
