@@ -5,7 +5,11 @@ groups:
     rules:
       # A replica that is down exports nothing, so this compares with the last day. `up` would miss removed targets.
       - alert: QuorumlockDown
-        expr: count by (job) (last_over_time(quorumlock_voters[1d])) unless count by (job) (quorumlock_voters)
+        # With Discover any instance counts, since one that waits for a cluster hosts no replica.
+        expr: |
+          count by (job) (last_over_time(quorumlock_voters[1d]))
+            unless count by (job) (quorumlock_voters)
+            unless count by (job) (quorumlock_ready and on (job) last_over_time(quorumlock_founded_timestamp_seconds[1d]))
         for: 30s
         labels:
           severity: critical
@@ -21,25 +25,42 @@ groups:
           summary: Prometheus has no metrics of quorumlock from the last day
           description: No other alert can fire. Check that the replicas run, and that they are scraped.
       - alert: QuorumlockNoMajority
-        expr: sum by (job) (quorumlock_ready and on (job, instance) quorumlock_voters) == 0
+        # The first line bridges the restarts of a crash loop. The last gives a first deployment ten minutes to start.
+        expr: |
+          count by (job) (last_over_time(quorumlock_ready[6m]) == 0)
+            unless on (job) quorumlock_ready == 1
+            and on (job) (max_over_time(quorumlock_ready[10m]) == 1 or last_over_time(quorumlock_ready[1d] offset 10m))
         for: 30s
         labels:
           severity: critical
         annotations:
           summary: Nothing can be locked in {{ $labels.job }}
-          description: No replica hears a majority. `quorumlock status`, the log and Status.Health of any replica say which replicas are missing, and why.
-      - alert: QuorumlockCritical
+          description: No process is ready. The log and Status.Health of any of them say what it waits for. With Discover, every listed address must answer or leave the list.
+      - alert: QuorumlockClusterReplaced
+        # foundings_total is 1 both before and after a restart of all instances, so this compares the times of the foundings.
         expr: |
-          max by (job) (quorumlock_voters_reachable) < max by (job) (quorumlock_voters)
-            and max by (job) (quorumlock_voters_reachable) <= floor(max by (job) (quorumlock_voters) / 2) + 1
-        for: 30s
+          max by (job) (max_over_time(quorumlock_founded_timestamp_seconds[1h]))
+            > min by (job) (min_over_time(quorumlock_founded_timestamp_seconds[1d]))
+            > time() - 3600
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} has lost its cluster and founded a new one"
+          description: Most voters ended without a successor, and all locks were lost. Look for crashes, a missing Shutdown, or an update that stops all instances at once. The alert ends after an hour.
+      - alert: QuorumlockCritical
+        # A replica that is cut off may count former voters. The delay covers a rolling restart, in which one is always missing.
+        expr: |
+          max by (job) (quorumlock_voters_reachable)
+            < max by (job) (quorumlock_voters and max_over_time(quorumlock_ready[1m]) == 1)
+            <= floor(max by (job) (quorumlock_voters and max_over_time(quorumlock_ready[1m]) == 1) / 2) + 1
+        for: 2m
         labels:
           severity: critical
         annotations:
           summary: The loss of one more replica stops {{ $labels.job }}
           description: "{{ $value }} voters are reachable, and all of them are needed for a majority. Bring the missing ones back, or replace them."
       - alert: QuorumlockDegraded
-        expr: max by (job) (quorumlock_voters_reachable) < max by (job) (quorumlock_voters)
+        expr: max by (job) (quorumlock_voters_reachable) < max by (job) (quorumlock_voters and max_over_time(quorumlock_ready[1m]) == 1)
         for: 5m
         labels:
           severity: warning
@@ -53,14 +74,14 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} cannot lock"
-          description: It has failed, is cut off from the majority, or waits to be added. Its log says which.
+          description: It has failed, is cut off from the majority, or waits to be added or for a new cluster. Its log says which.
       - alert: QuorumlockSessionsLost
         expr: sum by (job, instance) (increase(quorumlock_holds_lost_total{cause="session_expired"}[10m])) > 0
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} lost locks because its session was not renewed in time"
-          description: Its process was stalled or cut off for longer than the TTL allows.
+          description: Its process was stalled or cut off for longer than the TTL allows, or the cluster had no majority.
       - alert: QuorumlockJobOverdue
         # A process may know only an older time, so the latest counts. In a rolling update that is briefly wrong in either
         # direction, which would reset a `for`. So this asks for two and a half of the last ten minutes.
@@ -105,8 +126,10 @@ groups:
           summary: "{{ $labels.job }} changes its leader again and again"
           description: Stalled processes, slow disks and lossy networks do that. Nothing is granted during an election.
       - alert: QuorumlockDisksLost
-        # Replacing each of five disks once stays below the threshold.
-        expr: max by (job) (increase(quorumlock_member_changes_total{step="added"}[1h])) >= 6
+        # Replacing each of five disks once stays below the threshold. With Discover, every update replaces the replicas.
+        expr: |
+          max by (job) (increase(quorumlock_member_changes_total{step="added"}[1h])) >= 6
+            unless on (job) last_over_time(quorumlock_founded_timestamp_seconds[1h])
         labels:
           severity: warning
         annotations:
