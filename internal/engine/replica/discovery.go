@@ -13,21 +13,46 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// Discovery is how processes find each other when they know only a list of addresses (Options.Peers) and no replica
-// IDs. This file holds the part that a running replica plays. r.peers is its peer transport, and the first Raft group
-// (r.shards[0]) stands for the whole cluster. A bootstrap ID tells apart clusters of the same name; it is "" if
-// unknown.
-
-// discoveryResponse returns the fields of a response to a discovery query that a Replica and a Joiner have in common.
-// Level is the highest feature level (version of the log format) that the process supports.
-func (c *Config) discoveryResponse(diskID peer.DiskID) peer.QueryResponse {
-	return peer.QueryResponse{Cluster: c.Cluster, Address: c.Address, DiskID: diskID, Groups: c.Groups, Level: c.Level, Peers: c.Peers}
+// A Joiner adapts a joiner to a replica's Config.
+type Joiner struct {
+	*joiner
+	cfg Config
 }
 
-// handleDiscovery responds to a discovery query from a Joiner (a process with an empty directory) or from a replica
-// that is searching for its peers. If the query contains a join request, it also decides that request.
-func (r *Replica) handleDiscovery(cfg *Config, q peer.Query) peer.QueryResponse {
-	resp := cfg.discoveryResponse(r.self.DiskID)
+// NewJoiner calls newJoiner.
+func NewJoiner(cfg Config) (Joiner, error) {
+	j, err := newJoiner(joinConfig{
+		Prober: cfg.prober(), Dir: cfg.Dir, Join: cfg.Join, BackupChecksum: cfg.BackupChecksum, RestoreErr: cfg.RestoreErr,
+		ElectionTimeout: cfg.ElectionTimeout, Logger: cfg.Logger,
+		Bind: cfg.Bind, Network: cfg.Network(), Certificates: cfg.Certificates, SchedulingSlack: cfg.SchedulingSlack,
+	})
+	return Joiner{j, cfg}, err
+}
+
+// Run obtains a replica ID, and returns the configuration for Open.
+func (j Joiner) Run(ctx context.Context, onWait func(raft.Wait)) (Config, error) {
+	result, err := j.joiner.Run(ctx, onWait)
+	cfg := j.cfg
+	cfg.ReplicaID, cfg.Members, cfg.Contacts = result.ReplicaID, result.Members, result.Contacts
+	if cfg.Join = result.Members == nil; cfg.Join { // it gets its state from the cluster
+		cfg.Restore, cfg.BackupChecksum, cfg.RestoreErr = "", "", nil
+	}
+	return cfg, err
+}
+
+func (c *Config) prober() Prober {
+	return Prober{Cluster: c.Cluster, Address: c.Address, Peers: c.Peers, Groups: c.Groups, Level: c.Level,
+		Timeout: probeTimeout(c.ElectionTimeout), Cause: unreachableReason}
+}
+
+// Response returns the fields of a response to a probe that a replica and a Joiner have in common.
+func (p *Prober) Response(diskID peer.DiskID) peer.QueryResponse {
+	return peer.QueryResponse{Cluster: p.Cluster, Address: p.Address, DiskID: diskID, Groups: p.Groups, Level: p.Level, Peers: p.Peers}
+}
+
+// handleDiscovery responds to a probe, and decides the join request in it, if any. The first group stands for the cluster.
+func (r *Replica) handleDiscovery(q peer.Query) peer.QueryResponse {
+	resp := r.prober.Response(r.self.DiskID)
 	r.mu.Lock()
 	running, participating, admit, ready := r.running && !r.closed, r.bootstrap.participating, r.events.Admit, r.events.Ready
 	r.mu.Unlock()
@@ -45,7 +70,7 @@ func (r *Replica) handleDiscovery(cfg *Config, q peer.Query) peer.QueryResponse 
 	if !resp.AcceptsJoins || q.JoinRequest == nil {
 		return resp
 	}
-	request, err := r.verifyJoinRequest(cfg, q.JoinRequest)
+	request, err := r.prober.VerifyRequest(q.JoinRequest)
 	if err != nil {
 		resp.JoinResponse = &raft.JoinResponse{Reason: err.Error()}
 		return resp
@@ -54,29 +79,9 @@ func (r *Replica) handleDiscovery(cfg *Config, q peer.Query) peer.QueryResponse 
 	return resp
 }
 
-// verifyJoinRequest dials the requester back and checks its identity. With TLS this also proves that the requester has
-// a certificate for its address. The errors are worded for the requester, which displays them, so "that member" means
-// this replica.
-func (r *Replica) verifyJoinRequest(cfg *Config, request *peer.JoinRequest) (raft.JoinRequest, error) {
-	i := slices.IndexFunc(cfg.Peers, func(listed string) bool { return hostport.Same(listed, request.Address) })
-	if i < 0 {
-		return raft.JoinRequest{}, fmt.Errorf("that member cannot admit %.300q, which is not among its Peers, %q", request.Address, cfg.Peers)
-	}
-	switch result := probeAddress(context.Background(), r.peers, cfg.Peers[i], peer.Query{}); {
-	case result.err != nil:
-		return raft.JoinRequest{}, fmt.Errorf("that member cannot reach %s: %w", result.address, result.err)
-	case result.DiskID != request.DiskID || result.isReplica():
-		return raft.JoinRequest{}, fmt.Errorf("another process answers at %s", result.address)
-	case result.Groups != cfg.Groups:
-		return raft.JoinRequest{}, fmt.Errorf("the cluster has %d groups, and Options.Groups is %d", cfg.Groups, result.Groups)
-	default:
-		return raft.JoinRequest{Address: result.address, DiskID: request.DiskID, Level: result.Level}, nil
-	}
-}
-
 // searchPeers probes the addresses in Options.Peers while this replica has no contact with a leader. The peers may have
 // moved or been replaced, so that no recorded address reaches them. It returns when the replica is closed.
-func (r *Replica) searchPeers(cfg *Config) {
+func (r *Replica) searchPeers() {
 	timer := time.NewTimer(r.electionTimeout)
 	defer timer.Stop()
 	for {
@@ -88,11 +93,11 @@ func (r *Replica) searchPeers(cfg *Config) {
 		}
 		var lost *raft.LostQuorum
 		if !r.shards[0].InContact() && !r.transport.raftDisabled.Load() {
-			results := probePeers(context.Background(), r.peers, cfg)
-			if moved := r.registry.setDiscovered(replicaAddresses(results, r.self.BootstrapID)); len(moved) > 0 {
+			var found map[uint64]string
+			found, lost = r.prober.Search(context.Background())
+			if moved := r.registry.setDiscovered(found); len(moved) > 0 {
 				r.handshake(context.Background(), moved)
 			}
-			lost = lostQuorum(results, len(cfg.Peers))
 		}
 		if r.events.OnNoQuorum != nil {
 			r.events.OnNoQuorum(lost)
@@ -100,46 +105,77 @@ func (r *Replica) searchPeers(cfg *Config) {
 	}
 }
 
-// PeerLists implements raft.Host. It returns the Options.Peers of each other replica of this cluster that responds.
+// PeerLists implements raft.Host.
 func (r *Replica) PeerLists(ctx context.Context) map[uint64][]string {
 	if !r.beginCall() {
 		return nil
 	}
 	defer r.endCall()
+	return r.prober.PeerLists(ctx)
+}
+
+// PeerReady implements raft.Host.
+func (r *Replica) PeerReady(ctx context.Context, onConflict func()) bool {
+	if !r.beginCall() {
+		return false
+	}
+	defer r.endCall()
+	_, boundDiskIDs := r.DiskIDs() // by replica ID, as recorded in the log
+	return r.prober.PeerReady(ctx, boundDiskIDs, onConflict)
+}
+
+// VerifyRequest dials the requester back and checks its identity. With TLS this also proves that the requester has
+// a certificate for its address. The errors are worded for the requester, which displays them, so "that member" means
+// this replica.
+func (p *Prober) VerifyRequest(request *peer.JoinRequest) (raft.JoinRequest, error) {
+	i := slices.IndexFunc(p.Peers, func(listed string) bool { return hostport.Same(listed, request.Address) })
+	if i < 0 {
+		return raft.JoinRequest{}, fmt.Errorf("that member cannot admit %.300q, which is not among its Peers, %q", request.Address, p.Peers)
+	}
+	switch result := p.probeAddress(context.Background(), p.Peers[i], peer.Query{}); {
+	case result.err != nil:
+		return raft.JoinRequest{}, fmt.Errorf("that member cannot reach %s: %w", result.address, result.err)
+	case result.DiskID != request.DiskID || result.isReplica():
+		return raft.JoinRequest{}, fmt.Errorf("another process answers at %s", result.address)
+	case result.Groups != p.Groups:
+		return raft.JoinRequest{}, fmt.Errorf("the cluster has %d groups, and Options.Groups is %d", p.Groups, result.Groups)
+	default:
+		return raft.JoinRequest{Address: result.address, DiskID: request.DiskID, Level: result.Level}, nil
+	}
+}
+
+// Search returns the addresses at which replicas of this cluster respond, and a LostQuorum if too few voters do.
+func (p *Prober) Search(ctx context.Context) (map[uint64]string, *raft.LostQuorum) {
+	results := p.probePeers(ctx)
+	return replicaAddresses(results, p.BootstrapID), lostQuorum(results, len(p.Peers))
+}
+
+// PeerLists returns the Peers of each other replica of this cluster that responds.
+func (p *Prober) PeerLists(ctx context.Context) map[uint64][]string {
 	lists := make(map[uint64][]string)
-	for _, probe := range probePeers(ctx, r.peers, &Config{Peers: r.registry.peersOption, Address: r.self.Address, ElectionTimeout: r.electionTimeout}) {
-		if probe.isReplica() && !peer.DifferentBootstraps(probe.BootstrapID, r.self.BootstrapID) {
+	for _, probe := range p.probePeers(ctx) {
+		if probe.isReplica() && !peer.DifferentBootstraps(probe.BootstrapID, p.BootstrapID) {
 			lists[probe.Replica] = probe.Peers
 		}
 	}
 	return lists
 }
 
-// PeerReady implements raft.Host. It reports whether any other member has a quorum and is ready to grant locks. It
-// identifies members by disk ID (the random identifier of a data directory), because another cluster at these addresses
-// would have the same name and replica IDs. It calls onConflict for each replica of another cluster that lists this
-// replica's address.
-func (r *Replica) PeerReady(ctx context.Context, onConflict func()) bool {
-	if !r.beginCall() {
-		return false
-	}
-	defer r.endCall()
+// PeerReady reports whether any other member has a quorum and is ready to grant locks. It identifies members by the disk
+// IDs in bound, because another cluster at these addresses would have the same name and replica IDs. It calls onConflict
+// for each replica of another cluster that lists this process's address.
+func (p *Prober) PeerReady(ctx context.Context, bound map[uint64][16]byte, onConflict func()) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	_, boundDiskIDs := r.DiskIDs() // by replica ID, as recorded in the log
 	var found atomic.Bool
 	var all sync.WaitGroup
-	for _, address := range r.registry.peersOption {
-		if hostport.Same(address, r.self.Address) {
-			continue
-		}
+	for _, address := range p.others() {
 		all.Go(func() {
-			switch probe := probeAddress(ctx, r.peers, address, peer.Query{}); {
-			case probe.Ready && probe.HasQuorum && boundDiskIDs[probe.Replica] == probe.DiskID:
+			switch probe := p.probeAddress(ctx, address, peer.Query{}); {
+			case probe.Ready && probe.HasQuorum && bound[probe.Replica] == probe.DiskID:
 				found.Store(true)
 				cancel()
-			case probe.BootstrapID != "" && probe.BootstrapID != r.self.BootstrapID &&
-				slices.ContainsFunc(probe.Peers, func(listed string) bool { return hostport.Same(listed, r.self.Address) }):
+			case probe.BootstrapID != "" && probe.BootstrapID != p.BootstrapID && slices.ContainsFunc(probe.Peers, p.isSelf):
 				onConflict()
 			}
 		})

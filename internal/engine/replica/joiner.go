@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"log/slog"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,21 +17,39 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// A Joiner obtains a replica ID for an empty data directory. It probes the addresses in cfg.Peers (the user's
-// Options.Peers) until it can bootstrap a new cluster with them or is admitted to their cluster. docs/design/healing.md
-// explains why this is safe.
-//
-// This procedure is called discovery. Its progress is stored in the directory (dir.discovery), so that it survives a
-// restart.
-type Joiner struct {
-	cfg   Config
-	dir   *datadir.Dir
-	peers *peer.Transport
+// A joinConfig describes a process with an empty directory. Fields without a comment are those of replica.Config.
+type joinConfig struct {
+	Prober // without Transport and BootstrapID
+
+	Dir             string
+	Join            bool // forbids a bootstrap
+	BackupChecksum  string
+	RestoreErr      error
+	ElectionTimeout time.Duration
+	Logger          *slog.Logger
+
+	Bind            func() (net.Listener, error)
+	Network         peer.Network
+	Certificates    *peer.Certificates
+	SchedulingSlack func(wakeups int) time.Duration
+}
+
+// A joinResult tells how the replica must start.
+type joinResult struct {
+	ReplicaID uint64
+	Members   map[uint64]string // the initial members; nil if a running cluster has admitted the replica
+	Contacts  map[uint64]string // the replicas of that cluster that responded
+}
+
+// A joiner obtains a replica ID for an empty data directory. Its progress survives a restart.
+type joiner struct {
+	cfg joinConfig
+	dir *datadir.Dir
 
 	mu                  sync.Mutex
 	proposedBootstrapID string // digest of the would-be initial members in the last round
 
-	listeningSince time.Time // when the Joiner started to listen
+	listeningSince time.Time
 
 	// allEmptySince is when the Joiner first found an empty directory at every address. It is reset when the directory
 	// at any address changes, and is zero while any address prevents the bootstrap.
@@ -38,13 +58,12 @@ type Joiner struct {
 	dialedByCluster atomic.Bool // a replica of a running cluster has dialed this address
 }
 
-// NewJoiner locks cfg.Dir, which must not hold a replica that has participated, and listens at cfg.Listen. The caller
-// must call Close.
-func NewJoiner(cfg Config) (*Joiner, error) {
+// newJoiner locks cfg.Dir, which must not be bootstrapped, and starts to listen. The caller must call Close.
+func newJoiner(cfg joinConfig) (*joiner, error) {
 	if cfg.RestoreErr != nil && !errors.Is(cfg.RestoreErr, fs.ErrNotExist) { // joining needs no backup
 		return nil, cfg.RestoreErr
 	}
-	dir, err := datadir.OpenUnused(cfg.dirConfig())
+	dir, err := datadir.OpenUnused(datadir.Config{Deployment: raft.WithPeers, Dir: cfg.Dir})
 	if err != nil {
 		return nil, err
 	}
@@ -58,31 +77,30 @@ func NewJoiner(cfg Config) (*Joiner, error) {
 		dir.Release()
 		return nil, err
 	}
-	j := &Joiner{cfg: cfg, dir: dir, listeningSince: time.Now()}
-	j.peers = peer.New(peer.Config{
+	j := &joiner{cfg: cfg, dir: dir, listeningSince: time.Now()}
+	j.cfg.Transport = peer.New(peer.Config{
 		Self:     peer.Identity{Cluster: cfg.Cluster, Address: cfg.Address, ElectionTimeout: cfg.ElectionTimeout},
-		Listener: listener, Network: cfg.Network(), TLS: cfg.Certificates,
+		Listener: listener, Network: cfg.Network, TLS: cfg.Certificates,
 		HandleQuery:        j.handleDiscovery,
-		OnMemberExpected:   func() { j.dialedByCluster.Store(true) }, // the dialer expected one of its members here
+		OnMemberExpected:   func() { j.dialedByCluster.Store(true) },
 		Logger:             cfg.Logger,
-		CPUStarvationSlack: cfg.SchedulingSlack, // extends timeouts under CPU starvation
+		CPUStarvationSlack: cfg.SchedulingSlack,
 	})
 	return j, nil
 }
 
 // Close closes the listener and unlocks the directory. It is idempotent.
-func (j *Joiner) Close() error {
+func (j *joiner) Close() error {
 	defer j.dir.Release()
-	return j.peers.Close()
+	return j.cfg.Transport.Close()
 }
 
-// handleDiscovery responds to a peer's probe. A bootstrap has two phases, so the response has two bootstrap IDs: the
-// one that this Joiner proposes, and the one that it has durably confirmed.
-func (j *Joiner) handleDiscovery(peer.Query) peer.QueryResponse {
+// handleDiscovery responds to a peer's probe.
+func (j *joiner) handleDiscovery(peer.Query) peer.QueryResponse {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	state := j.dir.Discovery()
-	resp := j.cfg.discoveryResponse(state.DiskID)
+	resp := j.cfg.Response(state.DiskID)
 	resp.Backup, resp.ProposedBootstrap, resp.JoinOnly = j.cfg.BackupChecksum, j.proposedBootstrapID, j.cfg.Join
 	if resp.SawCluster = state.ClusterMayExist; len(state.InitialMembers) > 0 {
 		resp.ConfirmedBootstrap = state.BootstrapID
@@ -90,19 +108,18 @@ func (j *Joiner) handleDiscovery(peer.Query) peer.QueryResponse {
 	return resp
 }
 
-// Run blocks until the directory has a replica ID, and returns the configuration for Open. After each round that makes
-// no progress it calls onWait with the reason.
-func (j *Joiner) Run(ctx context.Context, onWait func(raft.Wait)) (Config, error) {
+// Run blocks until the directory has a replica ID. After each round that makes no progress it calls onWait with the reason.
+func (j *joiner) Run(ctx context.Context, onWait func(raft.Wait)) (joinResult, error) {
 	delay := min(max(j.cfg.ElectionTimeout/4, 50*time.Millisecond), time.Second)
 	var results []probeResult
 	for j.dir.Discovery().Replica == 0 {
-		results = probePeers(ctx, j.peers, &j.cfg)
+		results = j.cfg.probePeers(ctx)
 		if err := ctx.Err(); err != nil {
-			return Config{}, err
+			return joinResult{}, err
 		}
 		wait, err := j.advance(ctx, results)
 		if err != nil {
-			return Config{}, err
+			return joinResult{}, err
 		}
 		if wait.Reason == "" {
 			continue
@@ -113,11 +130,19 @@ func (j *Joiner) Run(ctx context.Context, onWait func(raft.Wait)) (Config, error
 		case <-ctx.Done():
 		}
 	}
-	return j.config(results), nil
+	state := j.dir.Discovery()
+	if len(state.InitialMembers) == 0 {
+		return joinResult{ReplicaID: state.Replica, Contacts: replicaAddresses(results, state.BootstrapID)}, nil
+	}
+	members := make(map[uint64]string)
+	for i, member := range state.InitialMembers {
+		members[uint64(i+1)] = member.Address
+	}
+	return joinResult{ReplicaID: state.Replica, Members: members}, nil
 }
 
 // advance takes the next step that a round of probe results allows. If there is none, it returns the reason to wait.
-func (j *Joiner) advance(ctx context.Context, results []probeResult) (raft.Wait, error) {
+func (j *joiner) advance(ctx context.Context, results []probeResult) (raft.Wait, error) {
 	state := j.dir.Discovery()
 	switch {
 	case len(state.InitialMembers) > 0 && slices.ContainsFunc(results, func(probe probeResult) bool { return probe.isReplica() && probe.BootstrapID == state.BootstrapID }):
@@ -131,21 +156,17 @@ func (j *Joiner) advance(ctx context.Context, results []probeResult) (raft.Wait,
 	return j.tryBootstrap(results)
 }
 
-// config returns the configuration for the replica's first start.
-func (j *Joiner) config(results []probeResult) Config {
-	cfg, state := j.cfg, j.dir.Discovery()
-	cfg.ReplicaID = state.Replica
-	if len(state.InitialMembers) > 0 {
-		cfg.Join, cfg.Members = false, make(map[uint64]string)
-		for i, other := range state.InitialMembers {
-			cfg.Members[uint64(i+1)] = other.Address
-		}
-		return cfg
-	}
-	// A joining replica gets its state from the cluster, so the backup's path and checksum are cleared.
-	cfg.Join, cfg.Restore, cfg.BackupChecksum, cfg.RestoreErr = true, "", "", nil
-	cfg.Contacts = replicaAddresses(results, state.BootstrapID)
-	return cfg
+// A Prober queries the other addresses in Peers on behalf of the process at Address.
+type Prober struct {
+	Cluster, Address string
+	Peers            []string // sorted by hostport.Compare
+	Groups           int
+	Level            byte   // highest feature level that the process supports
+	BootstrapID      string // of the process's cluster; "" if unknown
+
+	Transport *peer.Transport
+	Timeout   time.Duration     // for the remaining probes, once a member that can admit replicas has responded
+	Cause     func(error) error // shortens the error of a probe for display
 }
 
 // A probeResult describes the process at one of the addresses in Options.Peers.
@@ -158,22 +179,20 @@ type probeResult struct {
 func (p probeResult) isReplica() bool { return p.Replica != 0 }
 func (p probeResult) canAdmit() bool  { return p.AcceptsJoins && p.HasQuorum }
 
-// probePeers concurrently probes all addresses in cfg.Peers except this process's own, and returns the results in list
-// order. Once a member that can admit new replicas has responded, it waits only briefly for the remaining hosts.
-func probePeers(ctx context.Context, peers *peer.Transport, cfg *Config) []probeResult {
+func (p *Prober) isSelf(address string) bool { return hostport.Same(address, p.Address) }
+func (p *Prober) others() []string           { return slices.DeleteFunc(slices.Clone(p.Peers), p.isSelf) }
+
+// probePeers probes the other addresses concurrently, and returns the results in list order.
+func (p *Prober) probePeers(ctx context.Context) []probeResult {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var results []probeResult
-	for _, address := range cfg.Peers {
-		if !hostport.Same(address, cfg.Address) {
-			results = append(results, probeResult{address: address})
-		}
-	}
+	others := p.others()
+	results := make([]probeResult, len(others))
 	var all sync.WaitGroup
-	for i := range results {
+	for i, address := range others {
 		all.Go(func() {
-			if results[i] = probeAddress(ctx, peers, results[i].address, peer.Query{}); results[i].canAdmit() {
-				time.AfterFunc(probeTimeout(cfg.ElectionTimeout), cancel)
+			if results[i] = p.probeAddress(ctx, address, peer.Query{}); results[i].canAdmit() {
+				time.AfterFunc(p.Timeout, cancel)
 			}
 		})
 	}
@@ -183,11 +202,11 @@ func probePeers(ctx context.Context, peers *peer.Transport, cfg *Config) []probe
 
 // probeAddress sends a discovery query to one address. A replica that is still waiting to bootstrap from
 // Options.Members counts as a failure, because it may never be part of a cluster.
-func probeAddress(ctx context.Context, peers *peer.Transport, address string, q peer.Query) probeResult {
-	resp, err := peers.Discover(ctx, address, q)
+func (p *Prober) probeAddress(ctx context.Context, address string, q peer.Query) probeResult {
+	resp, err := p.Transport.Discover(ctx, address, q)
 	switch {
 	case err != nil:
-		err = unreachableReason(err)
+		err = p.Cause(err)
 	case resp.AwaitsBootstrap:
 		err = errors.New("it waits to bootstrap from Options.Members")
 	default:

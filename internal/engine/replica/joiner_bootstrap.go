@@ -13,12 +13,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// tryBootstrap handles a round of probes in which no peer knew of a cluster. Bootstrapping has two phases. When all
-// addresses have responded, the Joiner proposes their set of disk IDs (the random identifiers of their data
-// directories) and confirms it, that is, agrees to it durably in j.dir.Discovery(). When all have confirmed the same set,
-// it takes its replica ID in the new cluster. If the set changes after a confirmation, the Joiner confirms the new set
-// only once all peers propose it too.
-func (j *Joiner) tryBootstrap(results []probeResult) (raft.Wait, error) {
+// tryBootstrap handles a round of probes in which no peer knew of a cluster. If the set of disk IDs changes after a
+// confirmation, the Joiner confirms the new set only once all peers propose it too.
+func (j *joiner) tryBootstrap(results []probeResult) (raft.Wait, error) {
 	if j.cfg.Join {
 		return raft.Wait{Reason: fmt.Sprintf("%s is empty, no cluster answers at the listed addresses, and Join forbids a bootstrap: "+
 			"check Dir and its volume. Unset Join only to begin a new cluster, or to restore a backup", j.dir.Path())}, nil
@@ -64,7 +61,7 @@ func (j *Joiner) tryBootstrap(results []probeResult) (raft.Wait, error) {
 
 // AllEmptyFor returns how long the addresses in Options.Peers have been known to host no replica of an earlier cluster.
 // Call it only after Run has returned.
-func (j *Joiner) AllEmptyFor() time.Duration {
+func (j *joiner) AllEmptyFor() time.Duration {
 	switch {
 	case len(j.cfg.Peers) == 1:
 		return time.Since(j.listeningSince)
@@ -75,7 +72,7 @@ func (j *Joiner) AllEmptyFor() time.Duration {
 }
 
 // bootstrapObstacles describes each address that prevents the bootstrap.
-func (j *Joiner) bootstrapObstacles(results []probeResult) (all []string) {
+func (j *joiner) bootstrapObstacles(results []probeResult) (all []string) {
 	for _, probe := range results {
 		why := ""
 		switch {
@@ -104,9 +101,8 @@ func missingAddresses(list, other []string) []string {
 	})
 }
 
-// bootstrapID returns a digest of everything that the initial members must agree on. It distinguishes a cluster from an
-// earlier cluster with the same name.
-func (j *Joiner) bootstrapID(members []datadir.InitialMember) string {
+// bootstrapID returns a digest of everything that the initial members must agree on.
+func (j *joiner) bootstrapID(members []datadir.InitialMember) string {
 	h := sha256.New()
 	_, _ = fmt.Fprintln(h, j.cfg.Groups, j.cfg.BackupChecksum) // a hash never fails
 	for _, member := range members {
@@ -119,7 +115,7 @@ func (j *Joiner) bootstrapID(members []datadir.InitialMember) string {
 // one condition: the members common to all sets, including the new one, must form a quorum of the previous set.
 // Otherwise the earlier members, whose directories have since been replaced, may have formed a cluster unnoticed. In
 // that case confirm agrees to nothing, sets ClusterMayExist, and returns no error.
-func (j *Joiner) confirm(bootstrapID string, members []datadir.InitialMember) error {
+func (j *joiner) confirm(bootstrapID string, members []datadir.InitialMember) error {
 	state := j.dir.Discovery()
 	var common []peer.DiskID
 	for _, other := range members {
@@ -136,7 +132,7 @@ func (j *Joiner) confirm(bootstrapID string, members []datadir.InitialMember) er
 }
 
 // assignInitialID durably takes the replica ID given by this directory's position among the confirmed members.
-func (j *Joiner) assignInitialID() error {
+func (j *joiner) assignInitialID() error {
 	state := j.dir.Discovery()
 	state.Replica = uint64(1 + slices.IndexFunc(state.InitialMembers, func(other datadir.InitialMember) bool { return other.DiskID == state.DiskID }))
 	if err := j.dir.SetDiscovery(state); err != nil {

@@ -11,18 +11,16 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// requestJoin asks a member to admit this process, whose data directory is empty, to the cluster. Each member limits
-// the rate of its own admissions. requestJoin prefers the leader, so that one limit normally covers the whole cluster.
-// The outcome is stored in the directory's discovery state, which holds its disk ID (random identifier) and, once
-// admitted, its replica ID.
-func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (raft.Wait, error) {
+// requestJoin asks a member to admit this process. Each member limits the rate of its own admissions. requestJoin
+// prefers the leader, so that one limit normally covers the whole cluster.
+func (j *joiner) requestJoin(ctx context.Context, results []probeResult) (raft.Wait, error) {
 	admitters := slices.DeleteFunc(slices.Clone(results), func(probe probeResult) bool { return !probe.canAdmit() })
 	if len(admitters) == 0 {
 		return j.explainNoAdmitter(results), nil
 	}
 	state := j.dir.Discovery()
 	address := admitters[max(slices.IndexFunc(admitters, func(probe probeResult) bool { return probe.IsLeader }), 0)].address
-	probe := probeAddress(ctx, j.peers, address, peer.Query{JoinRequest: &peer.JoinRequest{Address: j.cfg.Address, DiskID: state.DiskID}})
+	probe := j.cfg.probeAddress(ctx, address, peer.Query{JoinRequest: &peer.JoinRequest{Address: j.cfg.Address, DiskID: state.DiskID}})
 	why := "it did not respond to the join request"
 	switch {
 	case probe.err != nil:
@@ -31,10 +29,8 @@ func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (raft.W
 	case probe.JoinResponse.DiskIDUsed:
 		return raft.Wait{Reason: "waiting to join: this directory is a copy of one that a member has used; retrying with a new disk ID"}, j.dir.RenewDiskID()
 	case probe.JoinResponse.Replica != 0 && probe.JoinResponse.Replica <= math.MaxUint32:
-		// Take the assigned ID and the running cluster's bootstrap ID. Forget any bootstraps that this directory had
-		// agreed to: the members of the last one, and the disk IDs common to all of them.
 		state.Replica, state.Replaces, state.BootstrapID = probe.JoinResponse.Replica, probe.JoinResponse.Replaces, probe.BootstrapID
-		state.InitialMembers, state.CommonDiskIDs = nil, nil
+		state.InitialMembers, state.CommonDiskIDs = nil, nil // forgets the confirmed bootstraps
 		j.cfg.Logger.Info("joining under a new id: the directory was empty", "replica", state.Replica, "replaces", state.Replaces)
 		return raft.Wait{}, j.dir.SetDiscovery(state)
 	default:
@@ -44,7 +40,7 @@ func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (raft.W
 }
 
 // explainNoAdmitter explains why no member can accept a join request.
-func (j *Joiner) explainNoAdmitter(results []probeResult) raft.Wait {
+func (j *joiner) explainNoAdmitter(results []probeResult) raft.Wait {
 	// A member with a quorum would admit this process, unless it was started without Options.Peers.
 	if slices.ContainsFunc(results, func(probe probeResult) bool { return probe.HasQuorum }) {
 		return raft.Wait{Reason: "waiting to be admitted: no member has Options.Peers. Restart a member with that option set"}

@@ -53,6 +53,7 @@ type Replica struct {
 	transport *raftTransport
 	registry  *registry
 	bootstrap bootstrap
+	prober    Prober
 
 	voterCache       voterCache
 	receivedLiveness atomic.Pointer[livenessReport] // the leader's latest report of which voters it hears from; nil before the first
@@ -116,6 +117,7 @@ func newReplica(cfg Config, dir *datadir.Dir, machines []raft.StateMachine, ev r
 		tick:              tickInterval(cfg.ElectionTimeout),
 		schedule:          cmp.Or(cfg.Schedule, new(raft.Schedule)),
 		dir:               dir,
+		prober:            cfg.prober(),
 		closing:           make(chan struct{}),
 		logGrew:           make(chan struct{}, 1),
 		closeDone:         make(chan struct{}),

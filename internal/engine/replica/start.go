@@ -96,7 +96,7 @@ func (r *Replica) run(cfg Config, bootstrapping bool) error {
 		r.workers.Go(r.awaitParticipation)
 	}
 	if r.deployment == raft.WithPeers {
-		r.workers.Go(func() { r.searchPeers(&cfg) })
+		r.workers.Go(r.searchPeers)
 	}
 	if !bootstrapping {
 		r.workers.Go(r.campaignIfSoleVoter)
@@ -137,12 +137,13 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 
 		Schedule:           r.schedule,
 		CPUStarvationSlack: cfg.SchedulingSlack,
-		HandleQuery:        func(q peer.Query) peer.QueryResponse { return r.handleDiscovery(&cfg, q) },
+		HandleQuery:        r.handleDiscovery,
 		OnHandshake: func(other peer.Identity) {
 			r.registry.clearDiscoveredAddress(other.Replica)
 			r.bootstrap.recordHandshake(other)
 		},
 	})
+	r.prober.Transport, r.prober.BootstrapID = r.peers, r.self.BootstrapID
 	r.transport.peers, r.transport.shouldLog = r.peers, r.peers.ShouldLog
 }
 
