@@ -17,6 +17,7 @@ import (
 	"github.com/lni/dragonboat/v4"
 
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
+	"github.com/quorumlock/quorumlock/internal/engine/join"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
@@ -53,7 +54,7 @@ type Replica struct {
 	transport *raftTransport
 	registry  *registry
 	bootstrap bootstrap
-	prober    Prober
+	prober    join.Prober
 
 	voterCache       voterCache
 	receivedLiveness atomic.Pointer[livenessReport] // the leader's latest report of which voters it hears from; nil before the first

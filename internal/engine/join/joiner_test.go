@@ -1,4 +1,4 @@
-package replica
+package join
 
 import (
 	"log/slog"
@@ -14,18 +14,18 @@ import (
 var threeAddresses = []string{"a:1", "b:1", "c:1"}
 
 // offlineJoiner has the first of threeAddresses. The test gives it the answers of the others.
-func offlineJoiner(t *testing.T, dir string) *joiner {
-	cfg := joinConfig{Prober: Prober{Cluster: "c", Address: threeAddresses[0], Peers: threeAddresses, Groups: 1}, Dir: dir, Logger: slog.New(slog.DiscardHandler)}
+func offlineJoiner(t *testing.T, dir string) *Joiner {
+	cfg := Config{Prober: Prober{Cluster: "c", Address: threeAddresses[0], Peers: threeAddresses, Groups: 1}, Dir: dir, Logger: slog.New(slog.DiscardHandler)}
 	d, err := datadir.OpenUnused(datadir.Config{Deployment: raft.WithPeers, Dir: cfg.Dir})
 	require.NoError(t, err)
 	t.Cleanup(d.Release)
 	require.NoError(t, d.StartDiscovery(cfg.Cluster, cfg.Address))
-	return &joiner{cfg: cfg, dir: d}
+	return &Joiner{cfg: cfg, dir: d}
 }
 
 // round has the two others answer as empty directories with these storages, which have confirmed a founding. They have
 // seen what the newcomer saw in the round before.
-func (j *joiner) round(t *testing.T, b, c byte, confirmed string) {
+func (j *Joiner) round(t *testing.T, b, c byte, confirmed string) {
 	var results []probeResult
 	for i, diskID := range []byte{b, c} {
 		results = append(results, probeResult{address: threeAddresses[i+1],

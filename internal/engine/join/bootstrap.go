@@ -1,4 +1,4 @@
-package replica
+package join
 
 import (
 	"crypto/sha256"
@@ -15,7 +15,7 @@ import (
 
 // tryBootstrap handles a round of probes in which no peer knew of a cluster. If the set of disk IDs changes after a
 // confirmation, the Joiner confirms the new set only once all peers propose it too.
-func (j *joiner) tryBootstrap(results []probeResult) (raft.Wait, error) {
+func (j *Joiner) tryBootstrap(results []probeResult) (raft.Wait, error) {
 	if j.cfg.Join {
 		return raft.Wait{Reason: fmt.Sprintf("%s is empty, no cluster answers at the listed addresses, and Join forbids a bootstrap: "+
 			"check Dir and its volume. Unset Join only to begin a new cluster, or to restore a backup", j.dir.Path())}, nil
@@ -61,7 +61,7 @@ func (j *joiner) tryBootstrap(results []probeResult) (raft.Wait, error) {
 
 // AllEmptyFor returns how long the addresses in Options.Peers have been known to host no replica of an earlier cluster.
 // Call it only after Run has returned.
-func (j *joiner) AllEmptyFor() time.Duration {
+func (j *Joiner) AllEmptyFor() time.Duration {
 	switch {
 	case len(j.cfg.Peers) == 1:
 		return time.Since(j.listeningSince)
@@ -72,7 +72,7 @@ func (j *joiner) AllEmptyFor() time.Duration {
 }
 
 // bootstrapObstacles describes each address that prevents the bootstrap.
-func (j *joiner) bootstrapObstacles(results []probeResult) (all []string) {
+func (j *Joiner) bootstrapObstacles(results []probeResult) (all []string) {
 	for _, probe := range results {
 		why := ""
 		switch {
@@ -102,7 +102,7 @@ func missingAddresses(list, other []string) []string {
 }
 
 // bootstrapID returns a digest of everything that the initial members must agree on.
-func (j *joiner) bootstrapID(members []datadir.InitialMember) string {
+func (j *Joiner) bootstrapID(members []datadir.InitialMember) string {
 	h := sha256.New()
 	_, _ = fmt.Fprintln(h, j.cfg.Groups, j.cfg.BackupChecksum) // a hash never fails
 	for _, member := range members {
@@ -115,7 +115,7 @@ func (j *joiner) bootstrapID(members []datadir.InitialMember) string {
 // one condition: the members common to all sets, including the new one, must form a quorum of the previous set.
 // Otherwise the earlier members, whose directories have since been replaced, may have formed a cluster unnoticed. In
 // that case confirm agrees to nothing, sets ClusterMayExist, and returns no error.
-func (j *joiner) confirm(bootstrapID string, members []datadir.InitialMember) error {
+func (j *Joiner) confirm(bootstrapID string, members []datadir.InitialMember) error {
 	state := j.dir.Discovery()
 	var common []peer.DiskID
 	for _, other := range members {
@@ -132,7 +132,7 @@ func (j *joiner) confirm(bootstrapID string, members []datadir.InitialMember) er
 }
 
 // assignInitialID durably takes the replica ID given by this directory's position among the confirmed members.
-func (j *joiner) assignInitialID() error {
+func (j *Joiner) assignInitialID() error {
 	state := j.dir.Discovery()
 	state.Replica = uint64(1 + slices.IndexFunc(state.InitialMembers, func(other datadir.InitialMember) bool { return other.DiskID == state.DiskID }))
 	if err := j.dir.SetDiscovery(state); err != nil {

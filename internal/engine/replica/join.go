@@ -2,26 +2,22 @@ package replica
 
 import (
 	"context"
-	"fmt"
-	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/engine/join"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// A Joiner adapts a joiner to a replica's Config.
+// A Joiner adapts a join.Joiner to a replica's Config.
 type Joiner struct {
-	*joiner
+	*join.Joiner
 	cfg Config
 }
 
-// NewJoiner calls newJoiner.
+// NewJoiner calls join.New.
 func NewJoiner(cfg Config) (Joiner, error) {
-	j, err := newJoiner(joinConfig{
+	j, err := join.New(join.Config{
 		Prober: cfg.prober(), Dir: cfg.Dir, Join: cfg.Join, BackupChecksum: cfg.BackupChecksum, RestoreErr: cfg.RestoreErr,
 		ElectionTimeout: cfg.ElectionTimeout, Logger: cfg.Logger,
 		Bind: cfg.Bind, Network: cfg.Network(), Certificates: cfg.Certificates, SchedulingSlack: cfg.SchedulingSlack,
@@ -31,7 +27,7 @@ func NewJoiner(cfg Config) (Joiner, error) {
 
 // Run obtains a replica ID, and returns the configuration for Open.
 func (j Joiner) Run(ctx context.Context, onWait func(raft.Wait)) (Config, error) {
-	result, err := j.joiner.Run(ctx, onWait)
+	result, err := j.Joiner.Run(ctx, onWait)
 	cfg := j.cfg
 	cfg.ReplicaID, cfg.Members, cfg.Contacts = result.ReplicaID, result.Members, result.Contacts
 	if cfg.Join = result.Members == nil; cfg.Join { // it gets its state from the cluster
@@ -40,14 +36,9 @@ func (j Joiner) Run(ctx context.Context, onWait func(raft.Wait)) (Config, error)
 	return cfg, err
 }
 
-func (c *Config) prober() Prober {
-	return Prober{Cluster: c.Cluster, Address: c.Address, Peers: c.Peers, Groups: c.Groups, Level: c.Level,
+func (c *Config) prober() join.Prober {
+	return join.Prober{Cluster: c.Cluster, Address: c.Address, Peers: c.Peers, Groups: c.Groups, Level: c.Level,
 		Timeout: probeTimeout(c.ElectionTimeout), Cause: unreachableReason}
-}
-
-// Response returns the fields of a response to a probe that a replica and a Joiner have in common.
-func (p *Prober) Response(diskID peer.DiskID) peer.QueryResponse {
-	return peer.QueryResponse{Cluster: p.Cluster, Address: p.Address, DiskID: diskID, Groups: p.Groups, Level: p.Level, Peers: p.Peers}
 }
 
 // handleDiscovery responds to a probe, and decides the join request in it, if any. The first group stands for the cluster.
@@ -122,64 +113,4 @@ func (r *Replica) PeerReady(ctx context.Context, onConflict func()) bool {
 	defer r.endCall()
 	_, boundDiskIDs := r.DiskIDs() // by replica ID, as recorded in the log
 	return r.prober.PeerReady(ctx, boundDiskIDs, onConflict)
-}
-
-// VerifyRequest dials the requester back and checks its identity. With TLS this also proves that the requester has
-// a certificate for its address. The errors are worded for the requester, which displays them, so "that member" means
-// this replica.
-func (p *Prober) VerifyRequest(request *peer.JoinRequest) (raft.JoinRequest, error) {
-	i := slices.IndexFunc(p.Peers, func(listed string) bool { return hostport.Same(listed, request.Address) })
-	if i < 0 {
-		return raft.JoinRequest{}, fmt.Errorf("that member cannot admit %.300q, which is not among its Peers, %q", request.Address, p.Peers)
-	}
-	switch result := p.probeAddress(context.Background(), p.Peers[i], peer.Query{}); {
-	case result.err != nil:
-		return raft.JoinRequest{}, fmt.Errorf("that member cannot reach %s: %w", result.address, result.err)
-	case result.DiskID != request.DiskID || result.isReplica():
-		return raft.JoinRequest{}, fmt.Errorf("another process answers at %s", result.address)
-	case result.Groups != p.Groups:
-		return raft.JoinRequest{}, fmt.Errorf("the cluster has %d groups, and Options.Groups is %d", p.Groups, result.Groups)
-	default:
-		return raft.JoinRequest{Address: result.address, DiskID: request.DiskID, Level: result.Level}, nil
-	}
-}
-
-// Search returns the addresses at which replicas of this cluster respond, and a LostQuorum if too few voters do.
-func (p *Prober) Search(ctx context.Context) (map[uint64]string, *raft.LostQuorum) {
-	results := p.probePeers(ctx)
-	return replicaAddresses(results, p.BootstrapID), lostQuorum(results, len(p.Peers))
-}
-
-// PeerLists returns the Peers of each other replica of this cluster that responds.
-func (p *Prober) PeerLists(ctx context.Context) map[uint64][]string {
-	lists := make(map[uint64][]string)
-	for _, probe := range p.probePeers(ctx) {
-		if probe.isReplica() && !peer.DifferentBootstraps(probe.BootstrapID, p.BootstrapID) {
-			lists[probe.Replica] = probe.Peers
-		}
-	}
-	return lists
-}
-
-// PeerReady reports whether any other member has a quorum and is ready to grant locks. It identifies members by the disk
-// IDs in bound, because another cluster at these addresses would have the same name and replica IDs. It calls onConflict
-// for each replica of another cluster that lists this process's address.
-func (p *Prober) PeerReady(ctx context.Context, bound map[uint64][16]byte, onConflict func()) bool {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	var found atomic.Bool
-	var all sync.WaitGroup
-	for _, address := range p.others() {
-		all.Go(func() {
-			switch probe := p.probeAddress(ctx, address, peer.Query{}); {
-			case probe.Ready && probe.HasQuorum && bound[probe.Replica] == probe.DiskID:
-				found.Store(true)
-				cancel()
-			case probe.BootstrapID != "" && probe.BootstrapID != p.BootstrapID && slices.ContainsFunc(probe.Peers, p.isSelf):
-				onConflict()
-			}
-		})
-	}
-	all.Wait()
-	return found.Load()
 }

@@ -1,4 +1,4 @@
-package replica
+package join
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 
 // requestJoin asks a member to admit this process. Each member limits the rate of its own admissions. requestJoin
 // prefers the leader, so that one limit normally covers the whole cluster.
-func (j *joiner) requestJoin(ctx context.Context, results []probeResult) (raft.Wait, error) {
+func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (raft.Wait, error) {
 	admitters := slices.DeleteFunc(slices.Clone(results), func(probe probeResult) bool { return !probe.canAdmit() })
 	if len(admitters) == 0 {
 		return j.explainNoAdmitter(results), nil
@@ -40,7 +40,7 @@ func (j *joiner) requestJoin(ctx context.Context, results []probeResult) (raft.W
 }
 
 // explainNoAdmitter explains why no member can accept a join request.
-func (j *joiner) explainNoAdmitter(results []probeResult) raft.Wait {
+func (j *Joiner) explainNoAdmitter(results []probeResult) raft.Wait {
 	// A member with a quorum would admit this process, unless it was started without Options.Peers.
 	if slices.ContainsFunc(results, func(probe probeResult) bool { return probe.HasQuorum }) {
 		return raft.Wait{Reason: "waiting to be admitted: no member has Options.Peers. Restart a member with that option set"}
