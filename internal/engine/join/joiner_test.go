@@ -1,14 +1,22 @@
 package join
 
 import (
+	"context"
 	"log/slog"
+	"net"
+	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/testing/simnet"
 )
 
 var threeAddresses = []string{"a:1", "b:1", "c:1"}
@@ -23,15 +31,17 @@ func offlineJoiner(t *testing.T, dir string) *Joiner {
 	return &Joiner{cfg: cfg, dir: d}
 }
 
-// round has the two others answer as empty directories with these storages, which have confirmed a founding. They have
-// seen what the newcomer saw in the round before.
-func (j *Joiner) round(t *testing.T, b, c byte, confirmed string) {
-	var results []probeResult
+// answers describes the two others as empty directories with these disk IDs. They propose what j proposed last.
+func (j *Joiner) answers(b, c byte, confirmed string) (results []probeResult) {
 	for i, diskID := range []byte{b, c} {
 		results = append(results, probeResult{address: threeAddresses[i+1],
 			QueryResponse: peer.QueryResponse{DiskID: peer.DiskID{diskID}, Groups: 1, Peers: threeAddresses, ConfirmedBootstrap: confirmed, ProposedBootstrap: j.proposedBootstrapID}})
 	}
-	_, err := j.advance(t.Context(), results)
+	return results
+}
+
+func (j *Joiner) round(t *testing.T, b, c byte, confirmed string) {
+	_, err := j.advance(t.Context(), j.answers(b, c, confirmed))
 	require.NoError(t, err)
 }
 
@@ -67,4 +77,37 @@ func TestJoinerKeepsAQuorumOfAllItConfirmed(t *testing.T) {
 	s := n.handleDiscovery(peer.Query{})
 	require.True(t, s.SawCluster)
 	require.Equal(t, confirmed, s.ConfirmedBootstrap)
+}
+
+// listeningJoiners starts a Joiner at each of threeAddresses, on a simulated network.
+func listeningJoiners(t *testing.T) (all []*Joiner) {
+	network := simnet.New(simnet.Config{})
+	for _, address := range threeAddresses {
+		host := network.NewHost(strings.TrimSuffix(address, ":1"))
+		j, err := New(Config{
+			Prober: Prober{Cluster: "c", Address: address, Peers: threeAddresses, Groups: 1, Level: 7, Cause: func(err error) error { return err }},
+			Dir:    t.TempDir(), ElectionTimeout: time.Second, Logger: slog.New(slog.DiscardHandler),
+			Bind: func() (net.Listener, error) { return host.Listen(":1") }, Network: peer.Network{Dial: host.Dial, Lookup: host.Lookup},
+		})
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, j.Close()) })
+		all = append(all, j)
+	}
+	return all
+}
+
+func TestJoinersAgreeOnTheirIDs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var all sync.WaitGroup
+		for i, j := range listeningJoiners(t) {
+			all.Go(func() {
+				got, err := j.Run(ctx, func(raft.Wait) {})
+				assert.NoError(t, err)
+				assert.Equal(t, Result{ReplicaID: uint64(i + 1), Members: map[uint64]string{1: "a:1", 2: "b:1", 3: "c:1"}}, got)
+			})
+		}
+		all.Wait()
+	})
 }
