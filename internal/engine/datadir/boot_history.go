@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -86,8 +87,7 @@ func (d *Dir) readBootHistory() (peer.BootHistory, error) {
 	return peer.BootHistory{Boots: f.Boots, CompleteFrom: f.CompleteFrom, Legacy: f.Legacy}, nil
 }
 
-// MarkBootPublished durably records that peers may know of this boot. It must be called before any peer can learn of
-// it.
+// MarkBootPublished durably publishes this boot. It must be called before any peer can learn of it.
 func (d *Dir) MarkBootPublished() error {
 	d.bootHistoryMu.Lock()
 	defer d.bootHistoryMu.Unlock()
@@ -101,7 +101,7 @@ func (d *Dir) MarkBootPublished() error {
 
 func (d *Dir) writeBootHistory(published bool) error {
 	f := bootHistoryFile{Format: bootHistoryFormat, Boots: d.bootHistory.Boots, Published: published, CompleteFrom: d.bootHistory.CompleteFrom, Legacy: d.bootHistory.Legacy}
-	return writeChecksummed(d.file(bootHistoryName), &f, compactJSON)
+	return writeChecksummed(d.file(bootHistoryName), &f, json.Marshal)
 }
 
 func (f *bootHistoryFile) formatAndChecksum() (format int, sum *string) { return f.Format, &f.Sum }

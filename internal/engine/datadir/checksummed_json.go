@@ -16,28 +16,13 @@ type checksummedFile interface {
 	formatAndChecksum() (format int, sum *string)
 }
 
-// A jsonLayout selects the white space of a stored file.
-type jsonLayout bool
+func indentedJSON(v any) ([]byte, error) { return json.MarshalIndent(v, "", "  ") }
 
-const (
-	compactJSON  jsonLayout = false
-	indentedJSON jsonLayout = true
-)
-
-// encodeChecksummed returns the stored form of f, which ends with a newline.
-func encodeChecksummed(f checksummedFile, layout jsonLayout) ([]byte, error) {
+// encodeChecksummed returns the stored form of f, which ends with a newline. layout selects the white space.
+func encodeChecksummed(f checksummedFile, layout func(any) ([]byte, error)) ([]byte, error) {
 	_, sum := f.formatAndChecksum()
-	*sum = ""
-	raw, err := json.Marshal(f)
-	if err != nil {
-		return nil, err
-	}
-	*sum = checksum(raw)
-	if layout == indentedJSON {
-		raw, err = json.MarshalIndent(f, "", "  ")
-	} else {
-		raw, err = json.Marshal(f)
-	}
+	*sum = checksum(f)
+	raw, err := layout(f)
 	*sum = ""
 	return append(raw, '\n'), err
 }
@@ -51,20 +36,14 @@ func decodeChecksummed(raw []byte, f checksummedFile, wantFormat int, errMismatc
 	if format != wantFormat {
 		return fmt.Errorf("the file has format %d, but this release supports format %d", format, wantFormat)
 	}
-	stored := *sum
-	*sum = ""
-	plain, err := json.Marshal(f)
-	if err != nil {
-		return err
-	}
-	if stored != checksum(plain) {
+	if stored := *sum; stored != checksum(f) {
 		return errMismatch
 	}
 	return nil
 }
 
 // writeChecksummed atomically and durably replaces the file at path with f.
-func writeChecksummed(path string, f checksummedFile, layout jsonLayout) error {
+func writeChecksummed(path string, f checksummedFile, layout func(any) ([]byte, error)) error {
 	raw, err := encodeChecksummed(f, layout)
 	if err == nil {
 		err = peer.ReplaceFile(path, raw)
@@ -72,6 +51,10 @@ func writeChecksummed(path string, f checksummedFile, layout jsonLayout) error {
 	return dirError(err)
 }
 
-func checksum(raw []byte) string {
+// checksum empties the checksum field of f, and returns its correct value.
+func checksum(f checksummedFile) string {
+	_, sum := f.formatAndChecksum()
+	*sum = ""
+	raw, _ := json.Marshal(f) // the files have no field that can fail
 	return fmt.Sprintf("%08x", crc32.Checksum(raw, crc32.MakeTable(crc32.Castagnoli)))
 }

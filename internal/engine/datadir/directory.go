@@ -266,8 +266,7 @@ func (d *Dir) checkStaleBootstrapState() error {
 	return d.damageError(fmt.Errorf("%s says that the first start never finished, but snapshot %s exists: %[1]s was restored from an older copy", d.file(manifestName), snapshot))
 }
 
-// MarkBootstrapped durably records that dragonboat's files are initialized. Afterward the replica may exchange
-// messages, and those files must never be discarded.
+// MarkBootstrapped durably records that dragonboat's files are initialized. It also marks a replica ID from discovery as used.
 func (d *Dir) MarkBootstrapped() error {
 	if d.identity.State != stateBootstrapped {
 		if err := d.update(func(m *manifestFile) { m.State = stateBootstrapped }); err != nil {

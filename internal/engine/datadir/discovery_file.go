@@ -100,8 +100,7 @@ func (d *Dir) SetDiscovery(f DiscoveryState) error {
 	return nil
 }
 
-// discoveryStateIfCurrent returns the discovery state, or the zero value if that state is stale: its replica ID or disk
-// ID differs from the manifest's.
+// discoveryStateIfCurrent is Discovery, but returns zero if the state is that of another replica ID or disk ID.
 func (d *Dir) discoveryStateIfCurrent() DiscoveryState {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -50,10 +50,7 @@ func FuzzStarts(f *testing.F) {
 		if json.Unmarshal(raw, &file) != nil {
 			return
 		}
-		file.Sum = ""
-		plain, err := json.Marshal(file)
-		require.NoError(t, err)
-		file.Sum = checksum(plain)
+		file.Sum = checksum(&file)
 		sealed, err := json.Marshal(file)
 		require.NoError(t, err)
 		if file, err = decodeBootHistory(sealed); err != nil {

@@ -5,7 +5,6 @@ import (
 	crand "crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -34,12 +33,12 @@ type manifestFile struct {
 	State            string            `json:"state"`
 	Cluster          string            `json:"cluster"`
 	Replica          uint64            `json:"replica"`
-	Hostname         string            `json:"hostname"`          // Options.Host if it was set, otherwise the OS hostname
-	OriginalHostname string            `json:"home,omitempty"`    // OS hostname in dragonboat's paths; "" unless Options.Host has overridden Hostname
-	Path             string            `json:"path"`              // absolute path of the directory; see checkAndUpdatePath
-	DiskID           string            `json:"storage"`           // random ID of the directory, generated once
-	Epoch            uint64            `json:"epoch"`             // number of times that the replica was started
-	Incarnation      uint64            `json:"life"`              // random ID of the latest start
+	Hostname         string            `json:"hostname"`       // Options.Host if it was set, otherwise the OS hostname
+	OriginalHostname string            `json:"home,omitempty"` // OS hostname in dragonboat's paths; "" unless Options.Host has overridden Hostname
+	Path             string            `json:"path"`           // absolute path of the directory; see checkAndUpdatePath
+	DiskID           string            `json:"storage"`
+	Epoch            uint64            `json:"epoch"`
+	Incarnation      uint64            `json:"life"`
 	Joined           bool              `json:"joined"`            // the replica was added later, and is not an initial member
 	Removed          bool              `json:"removed,omitempty"` // permanently removed from the cluster
 	InitialMembers   map[uint64]string `json:"founders,omitempty"`
@@ -109,20 +108,24 @@ func readManifest(dir string) (manifestFile, error) {
 
 // loadIdentity reads the manifest and validates cfg against it. If there is no manifest, it prepares a new
 // one in memory.
-func (d *Dir) loadIdentity(cfg Config) (err error) {
+func (d *Dir) loadIdentity(cfg Config) error {
+	host, err := hostname()
+	if err != nil {
+		return fmt.Errorf("%w: hostname: %w", errs.ErrDirectory, err)
+	}
 	if d.identity, err = readManifest(d.path); errors.Is(err, fs.ErrNotExist) {
-		return d.initIdentity(cfg)
+		return d.initIdentity(cfg, host)
 	}
 	if err != nil {
 		return err
 	}
-	if err := d.checkOwnerAndLayout(cfg); err != nil {
+	if err := d.checkOwnerAndLayout(cfg, host); err != nil {
 		return err
 	}
 	if d.identity.State == stateBootstrapping {
 		// No peer knows of this replica yet, so its initial members, its host and the choice between Members and Join
 		// can still be corrected.
-		return d.applyFirstStartOptions(cfg)
+		return d.applyFirstStartOptions(cfg, host)
 	}
 	if err := errors.Join(d.checkNotRejectedByPeers(), d.checkAndUpdatePath()); err != nil {
 		return err
@@ -177,7 +180,7 @@ func (d *Dir) checkEmpty() error {
 }
 
 // initIdentity prepares the manifest for an empty directory.
-func (d *Dir) initIdentity(cfg Config) error {
+func (d *Dir) initIdentity(cfg Config, host string) error {
 	if err := d.checkEmpty(); err != nil {
 		return err
 	}
@@ -199,14 +202,10 @@ func (d *Dir) initIdentity(cfg Config) error {
 		ExecShards: ExecShards,
 		LogShards:  LogShards,
 	}
-	return d.applyFirstStartOptions(cfg)
+	return d.applyFirstStartOptions(cfg, host)
 }
 
-func (d *Dir) applyFirstStartOptions(cfg Config) error {
-	host, err := hostname()
-	if err != nil {
-		return fmt.Errorf("%w: hostname: %w", errs.ErrDirectory, err)
-	}
+func (d *Dir) applyFirstStartOptions(cfg Config, host string) error {
 	d.identity.OriginalHostname = ""
 	if cfg.Host != "" {
 		host, d.identity.OriginalHostname = cfg.Host, host
@@ -228,12 +227,8 @@ func (d *Dir) applyFirstStartOptions(cfg Config) error {
 
 // checkOwnerAndLayout verifies that the directory belongs to this cluster, replica and host, that the replica was not
 // removed, and that this release uses the same layout on disk.
-func (d *Dir) checkOwnerAndLayout(cfg Config) error {
+func (d *Dir) checkOwnerAndLayout(cfg Config, host string) error {
 	identity := d.identity
-	host, err := hostname()
-	if err != nil {
-		return fmt.Errorf("%w: hostname: %w", errs.ErrDirectory, err)
-	}
 	switch {
 	case identity.Cluster != cfg.Cluster && cfg.Restore != "":
 		return fmt.Errorf("%w: %s belongs to cluster %q, not %q: a backup is restored into empty directories, so set this one aside",
@@ -316,15 +311,12 @@ func (d *Dir) save() error {
 
 func (m *manifestFile) boot() peer.Boot { return peer.Boot{Epoch: m.Epoch, Incarnation: m.Incarnation} }
 
-func (m *manifestFile) diskID() peer.DiskID {
-	s, _ := parseDiskID(m.DiskID) // validated by decodeManifest
-	return s
-}
-
-func parseDiskID(s string) (diskID peer.DiskID, ok bool) {
-	raw, err := hex.DecodeString(s)
-	copy(diskID[:], raw)
-	return diskID, err == nil && len(raw) == len(diskID) && diskID != peer.DiskID{}
+// diskID returns zero if the field is malformed.
+func (m *manifestFile) diskID() (id peer.DiskID) {
+	if id.UnmarshalText([]byte(m.DiskID)) != nil {
+		return peer.DiskID{}
+	}
+	return id
 }
 
 func (m *manifestFile) formatAndChecksum() (format int, sum *string) { return m.Format, &m.Sum }
@@ -336,8 +328,7 @@ func decodeManifest(raw []byte) (manifestFile, error) {
 	if err := decodeChecksummed(raw, &identity, manifestFormat, errIdentityChecksum); err != nil {
 		return manifestFile{}, err
 	}
-	_, ok := parseDiskID(identity.DiskID)
-	if !ok || identity.Replica == 0 || identity.State != stateBootstrapping && identity.State != stateBootstrapped {
+	if identity.diskID() == (peer.DiskID{}) || identity.Replica == 0 || identity.State != stateBootstrapping && identity.State != stateBootstrapped {
 		return manifestFile{}, errors.New("damaged: fields are missing")
 	}
 	return identity, nil

@@ -12,8 +12,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
-	"strconv"
-	"strings"
 
 	"github.com/lni/dragonboat/v4/raftpb"
 	"github.com/lni/vfs"
@@ -156,7 +154,7 @@ func loadSnapshot(index uint64, name string, m raft.StateMachine) error {
 	if header.Version != snapshotVersion || header.CompressionType != raftpb.NoCompression {
 		return fmt.Errorf("%w: unknown layout %d", errSnapshotDamaged, header.Version)
 	}
-	r := &snapshotBlockReader{src: f}
+	r := &snapshotBlockReader{src: f, buf: make([]byte, snapshotBlockSize+4)}
 	var sessions [16]byte // dragonboat's client sessions, which are unused: capacity and count
 	if _, err := io.ReadFull(r, sessions[:]); err != nil {
 		return err
@@ -165,11 +163,6 @@ func loadSnapshot(index uint64, name string, m raft.StateMachine) error {
 		return fmt.Errorf("%w: it contains %d dragonboat client sessions, but should contain none", errSnapshotDamaged, n)
 	}
 	return m.Restore(index, r, nil /* stop */)
-}
-
-// snapshotIndex parses a snapshot's log index from the name of its directory.
-func snapshotIndex(dir string) (uint64, error) {
-	return strconv.ParseUint(strings.TrimPrefix(filepath.Base(dir), "snapshot-"), 16, 64)
 }
 
 // A snapshotBlockReader reads the data in a snapshot file's blocks. It skips their checksums without verifying them.
@@ -181,9 +174,6 @@ type snapshotBlockReader struct {
 
 func (b *snapshotBlockReader) Read(p []byte) (int, error) {
 	for len(b.rest) == 0 {
-		if b.buf == nil {
-			b.buf = make([]byte, snapshotBlockSize+4)
-		}
 		n, err := io.ReadFull(b.src, b.buf)
 		if err != nil && (n <= 4 || !errors.Is(err, io.ErrUnexpectedEOF)) {
 			return 0, err

@@ -10,6 +10,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
+	"strings"
 
 	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/dragonboat/v4/raftpb"
@@ -19,8 +21,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
-// snapshotPartitions is the number of directories over which dragonboat spreads the groups' snapshots. Dragonboat calls
-// a Raft group a shard, and identifies a replica's part in it by a NodeInfo.
+// snapshotPartitions is the number of directories over which dragonboat spreads the groups' snapshots.
 const snapshotPartitions = 512
 
 // Dragonboat's numbers of execution workers and log partitions. They determine the layout of the log on disk, so
@@ -41,7 +42,7 @@ func DeploymentID(cluster string) uint64 {
 // the first start, which is in OriginalHostname if Hostname has been overridden.
 func (d *Dir) hostDir() string {
 	identity := &d.identity
-	return filepath.Join(d.file(dragonboatDirName), cmp.Or(identity.OriginalHostname, identity.Hostname), fmt.Sprintf("%020d", DeploymentID(identity.Cluster)))
+	return filepath.Join(d.EngineDir(), cmp.Or(identity.OriginalHostname, identity.Hostname), fmt.Sprintf("%020d", DeploymentID(identity.Cluster)))
 }
 
 // snapshotsDir returns the directory that holds a subdirectory for each snapshot of a group.
@@ -85,7 +86,7 @@ func (d *Dir) checkLogOwner(log *raftlog.Store) ([]raftio.NodeInfo, error) {
 	groups, err := log.ListNodeInfo()
 	for _, group := range groups {
 		if group.ReplicaID != d.identity.Replica {
-			return nil, fmt.Errorf("the log in %s is that of replica %d, not %d", d.file(dragonboatDirName), group.ReplicaID, d.identity.Replica)
+			return nil, fmt.Errorf("the log in %s is that of replica %d, not %d", d.EngineDir(), group.ReplicaID, d.identity.Replica)
 		}
 	}
 	return groups, err
@@ -124,7 +125,7 @@ func (d *Dir) recordedSnapshot(log *raftlog.Store, group raftio.NodeInfo) (index
 // checkSnapshotDir returns an error if the snapshot in dir contradicts the log in a way that no crash explains.
 // recordedIndex is the index of the newest snapshot that the log records.
 func (d *Dir) checkSnapshotDir(dir string, recordedIndex uint64) error {
-	index, err := snapshotIndex(dir)
+	index, err := strconv.ParseUint(strings.TrimPrefix(filepath.Base(dir), "snapshot-"), 16, 64)
 	if err != nil {
 		return d.damageError(err)
 	}

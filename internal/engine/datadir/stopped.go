@@ -63,14 +63,12 @@ func (s *Stopped) Groups() int { return len(s.shards) }
 // Replay restores m from a group's newest snapshot and applies all later entries, committed or not. It returns the
 // index and the term of the last entry. payloadOf extracts the command from an entry.
 func (s *Stopped) Replay(group int, m raft.StateMachine, payloadOf func(raftpb.Entry) ([]byte, error)) (index, term uint64, err error) {
-	index, term, err = s.replay(s.shards[group], m, payloadOf)
-	if err != nil {
-		return 0, 0, fmt.Errorf("%w: group %d: %w", errs.ErrDirectory, s.shards[group].ShardID-1, err)
-	}
-	return index, term, nil
-}
-
-func (s *Stopped) replay(shard raftio.NodeInfo, m raft.StateMachine, payloadOf func(raftpb.Entry) ([]byte, error)) (index, term uint64, err error) {
+	shard := s.shards[group]
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("%w: group %d: %w", errs.ErrDirectory, shard.ShardID-1, err)
+		}
+	}()
 	index, file, err := s.dir.recordedSnapshot(s.log, shard)
 	if err != nil {
 		return 0, 0, err
@@ -84,8 +82,33 @@ func (s *Stopped) replay(shard raftio.NodeInfo, m raft.StateMachine, payloadOf f
 	if err != nil {
 		return 0, 0, err
 	}
-	index, term, err = replayLog(s.log, shard, index, m, payloadOf)
-	return index, max(term, ss.Term), err
+	term = ss.Term
+	state, err := s.log.ReadRaftState(shard.ShardID, shard.ReplicaID, index)
+	switch {
+	case errors.Is(err, raftio.ErrNoSavedLog):
+		return index, term, nil
+	case err != nil:
+		return 0, 0, err
+	case state.EntryCount > 0 && state.FirstIndex > index+1:
+		return 0, 0, fmt.Errorf("entry %d is missing", index+1)
+	}
+	for {
+		entries, _, err := s.log.IterateEntries(nil /* entries */, 0 /* size */, shard.ShardID, shard.ReplicaID, index+1, math.MaxUint64, raftlog.MaxReadBytes)
+		if err != nil || len(entries) == 0 {
+			return index, term, err
+		}
+		for _, e := range entries {
+			if e.Index != index+1 {
+				return 0, 0, fmt.Errorf("entry %d is missing", index+1)
+			}
+			index, term = e.Index, max(e.Term, ss.Term)
+			cmd, err := payloadOf(e)
+			if err != nil {
+				return 0, 0, err
+			}
+			m.Apply([]raft.Entry{{Index: e.Index, Cmd: cmd}})
+		}
+	}
 }
 
 // openStoppedDirectory locks the directory of a replica that is not running, and reads its manifest.
@@ -138,35 +161,4 @@ func (d *Dir) openLogReadOnly() (*raftlog.Store, error) {
 		return nil, err
 	}
 	return raftlog.OpenReadOnly(vfs.Default, found)
-}
-
-// replayLog applies the entries whose index is greater than from, and returns the index and the term of the last entry.
-func replayLog(log *raftlog.Store, shard raftio.NodeInfo, from uint64, m raft.StateMachine, payloadOf func(raftpb.Entry) ([]byte, error)) (index, term uint64, err error) {
-	index = from
-	state, err := log.ReadRaftState(shard.ShardID, shard.ReplicaID, index)
-	switch {
-	case errors.Is(err, raftio.ErrNoSavedLog):
-		return index, 0, nil
-	case err != nil:
-		return 0, 0, err
-	case state.EntryCount > 0 && state.FirstIndex > index+1:
-		return 0, 0, fmt.Errorf("entry %d is missing", index+1)
-	}
-	for {
-		entries, _, err := log.IterateEntries(nil /* entries */, 0 /* size */, shard.ShardID, shard.ReplicaID, index+1, math.MaxUint64, raftlog.MaxReadBytes)
-		if err != nil || len(entries) == 0 {
-			return index, term, err
-		}
-		for _, e := range entries {
-			if e.Index != index+1 {
-				return 0, 0, fmt.Errorf("entry %d is missing", index+1)
-			}
-			index, term = e.Index, e.Term
-			cmd, err := payloadOf(e)
-			if err != nil {
-				return 0, 0, err
-			}
-			m.Apply([]raft.Entry{{Index: e.Index, Cmd: cmd}})
-		}
-	}
 }

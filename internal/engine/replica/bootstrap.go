@@ -42,10 +42,8 @@ type bootstrapConflict struct {
 	at time.Time
 }
 
-const minConflictTTL = 30 * time.Second
-
 // conflictTTL returns how long a rejection counts unless it is repeated. A live peer repeats it within b.wait.
-func (b *bootstrap) conflictTTL() time.Duration { return max(minConflictTTL, b.wait) }
+func (b *bootstrap) conflictTTL() time.Duration { return max(30*time.Second, b.wait) }
 
 func (b *bootstrap) recordHandshake(other peer.Identity) {
 	b.mu.Lock()

@@ -30,11 +30,9 @@ func (g guardedFS) doGuarded(op func() error) error {
 	if g.guard.hasFailed() {
 		return nil
 	}
-	err := op()
-	if err == nil || outOfDescriptors(err) {
+	if err := g.guard.observe(op()); outOfDescriptors(err) {
 		return err
 	}
-	g.guard.fail(err)
 	return nil
 }
 

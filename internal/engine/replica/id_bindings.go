@@ -34,7 +34,8 @@ func (r *Replica) bindDiskIDs(bindings map[uint64][16]byte) error {
 	}
 	switch {
 	case errors.Is(err, peer.ErrBindingConflict):
-		r.failPermanently(r.splitClusterError(err))
+		r.failPermanently(fmt.Errorf("%w: %w: the cluster was bootstrapped twice, by two majorities of initial members that could not reach each other, "+
+			"while two processes ran under one id. Keep the replicas of one side, and empty the directories of the other", errs.ErrMembers, err))
 		return nil
 	case err != nil && r.guard != nil:
 		r.guard.fail(err)
@@ -64,11 +65,6 @@ func (r *Replica) checkOwnDiskID() error {
 	}
 	return r.lostStateError(&peer.Rejection{Code: peer.CodeWrongOrStaleDisk, By: r.id, Text: fmt.Sprintf(
 		"the Raft log binds this replica id to disk ID %s, but %s has disk ID %s", r.registry.store.Bindings()[r.id], r.dir.Path(), r.self.DiskID)})
-}
-
-func (r *Replica) splitClusterError(err error) error {
-	return fmt.Errorf("%w: %w: the cluster was bootstrapped twice, by two majorities of initial members that could not reach each other, "+
-		"while two processes ran under one id. Keep the replicas of one side, and empty the directories of the other", errs.ErrMembers, err)
 }
 
 // failPermanently blocks all of this replica's Raft messages and reports err, through Events.OnFailure or, during

@@ -158,11 +158,8 @@ func (r *Replica) Alive(ctx context.Context, replicas []uint64) map[uint64]bool 
 	defer r.endCall()
 	start := time.Now()
 	accepted, _ := r.handshake(ctx, replicas)
-	for _, id := range accepted {
-		alive[id] = true
-	}
 	for _, id := range replicas {
-		if r.recentlySeen(id, start) {
+		if slices.Contains(accepted, id) || r.recentlySeen(id, start) {
 			alive[id] = true
 		}
 	}

@@ -204,8 +204,7 @@ func (r *registry) setDiscovered(at map[uint64]string) (moved []uint64) {
 	return sortedIDs(at)
 }
 
-// clearDiscoveredAddress forgets a replica's discovered address, once the replica has advertised its address in a
-// handshake.
+// clearDiscoveredAddress is called once a replica has advertised its address in a handshake.
 func (r *registry) clearDiscoveredAddress(replica uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -234,8 +233,5 @@ func distinct(addrs ...string) []string {
 
 // displayAddress returns the address to show to users, preferring the one that the replica advertised.
 func (r *registry) displayAddress(replica uint64) string {
-	if addr := r.store.Address(replica); addr != "" {
-		return addr
-	}
-	return r.Address(replica)
+	return cmp.Or(r.store.Address(replica), r.Address(replica))
 }

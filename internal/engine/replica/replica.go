@@ -141,8 +141,6 @@ func newReplica(cfg Config, dir *datadir.Dir, machines []raft.StateMachine, ev r
 		s := &shard{r: r, id: shardIDOf(i), leaderChanged: make(chan struct{})}
 		s.leader.Store(&leadership{})
 		s.reads = newReadQueue(len(machines), s.readIndex, s.readOverdue)
-		// A paced proposer is a replica that bundles its clients' commands and pauses after each replication round. The
-		// batcher waits longer for such proposers, so that their proposals share one round.
 		s.batcher.propose, s.batcher.isPaced = s.proposeBatch, cfg.IsPaced
 		s.fsm = &fsm{machine: machines[i], reporter: r.reporter, onCommitted: s.batcher.onCommitted, onApplied: r.forwarder.notifyApplied, bindDiskIDs: r.bindDiskIDs,
 			guard: r.guard, snapshotIndex: s.SnapshotIndex, growth: logGrowth{snapshotBytes: snapshotBytes(cfg, s.id), snapshotEntries: snapshotEntries(cfg, s.id), wake: r.logGrew}}

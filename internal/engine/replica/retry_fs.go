@@ -38,15 +38,15 @@ const (
 // dragonboat stops the process without logging the reason.
 var snapshotParentDirPattern = regexp.MustCompile(`^snapshot-\d+-\d+$`)
 
-// retry runs call, an operation on name, until it no longer fails for lack of a file descriptor. While the replica
+// retryCall runs call, an operation on name, until it no longer fails for lack of a file descriptor. While the replica
 // starts or shuts down, it returns the first error instead. Those phases call dragonboat through catchPanic, which
 // insideCatchPanic detects.
-func (r *retryFS) retry(name string, call func() error) error {
+func retryCall[T any](r *retryFS, name string, call func() (T, error)) (T, error) {
 	retry := backoff.Exponential{Min: minDescriptorBackoff, Max: maxDescriptorBackoff}
 	for {
-		err := call()
+		result, err := call()
 		if err == nil || insideCatchPanic() {
-			return err
+			return result, err
 		}
 		switch {
 		case outOfDescriptors(err):
@@ -59,7 +59,7 @@ func (r *retryFS) retry(name string, call func() error) error {
 				(&dragonboatLogger{pkg: "files"}).Panicf("%s was removed or unmounted while it was in use: %v", dir, err)
 			}
 		}
-		return err
+		return result, err
 	}
 }
 
@@ -78,49 +78,38 @@ func (r *retryFS) missingDir(name string) string {
 	return ""
 }
 
-func (r *retryFS) openFile(name string, open func() (vfs.File, error)) (f vfs.File, err error) {
-	err = r.retry(name, func() error {
-		f, err = open()
-		return err
-	})
-	return f, err
-}
-
 // Create implements vfs.FS.
 func (r *retryFS) Create(name string) (vfs.File, error) {
-	return r.openFile(name, func() (vfs.File, error) { return r.FS.Create(name) })
+	return retryCall(r, name, func() (vfs.File, error) { return r.FS.Create(name) })
 }
 
 // Open implements vfs.FS.
 func (r *retryFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	return r.openFile(name, func() (vfs.File, error) { return r.FS.Open(name, opts...) })
+	return retryCall(r, name, func() (vfs.File, error) { return r.FS.Open(name, opts...) })
 }
 
 // OpenDir implements vfs.FS.
 func (r *retryFS) OpenDir(name string) (vfs.File, error) {
-	return r.openFile(name, func() (vfs.File, error) { return r.FS.OpenDir(name) })
+	return retryCall(r, name, func() (vfs.File, error) { return r.FS.OpenDir(name) })
 }
 
 // OpenForAppend implements vfs.FS.
 func (r *retryFS) OpenForAppend(name string) (vfs.File, error) {
-	return r.openFile(name, func() (vfs.File, error) { return r.FS.OpenForAppend(name) })
+	return retryCall(r, name, func() (vfs.File, error) { return r.FS.OpenForAppend(name) })
 }
 
 // RemoveAll implements vfs.FS.
 func (r *retryFS) RemoveAll(name string) error {
-	return r.retry(name, func() error {
+	_, err := retryCall(r, name, func() (any, error) {
 		if err := datadir.RemovePendingSnapshot(r.FS, name); err != nil {
-			return err
+			return nil, err
 		}
-		return r.FS.RemoveAll(name)
+		return nil, r.FS.RemoveAll(name)
 	})
+	return err
 }
 
 // List implements vfs.FS.
-func (r *retryFS) List(dir string) (names []string, err error) {
-	err = r.retry(dir, func() error {
-		names, err = r.FS.List(dir)
-		return err
-	})
-	return names, err
+func (r *retryFS) List(dir string) ([]string, error) {
+	return retryCall(r, dir, func() ([]string, error) { return r.FS.List(dir) })
 }
