@@ -46,23 +46,16 @@ func (s *shard) overridePendingTransfer(ctx context.Context, to uint64) {
 		}
 		// A target that lacks entries would depose this replica and then lose the vote.
 		if last, _ := r.transport.logStore.Last(s.id, r.id); r.transport.followerProgress.ackedIndex(s.id, to) >= last {
-			s.sendTimeoutNow(to, term)
+			batch := r.transport.newBatch(r.self.Address, raftpb.Message{Type: raftpb.TimeoutNow, ShardID: s.id, From: r.id, To: to, Term: term})
+			if payload, err := batch.Marshal(); err == nil && !r.transport.raftDisabled.Load() {
+				r.sendAsync(to, kindBatch, payload)
+			}
 			return
 		}
 		if !r.sleepPollInterval(ctx) {
 			return
 		}
 	}
-}
-
-func (s *shard) sendTimeoutNow(to, term uint64) {
-	r := s.r
-	batch := r.transport.newBatch(r.self.Address, raftpb.Message{Type: raftpb.TimeoutNow, ShardID: s.id, From: r.id, To: to, Term: term})
-	payload, err := batch.Marshal()
-	if err != nil || r.transport.raftDisabled.Load() {
-		return
-	}
-	r.sendAsync(to, kindBatch, payload)
 }
 
 // sleepPollInterval sleeps for one polling interval. It reports false if ctx is done or the replica is closing.

@@ -11,7 +11,7 @@ import (
 )
 
 // A progressTracker records the followers' replication progress, as observed in their responses while this replica was
-// the leader. It tracks each shard (Raft group) separately.
+// the leader. It tracks each shard separately.
 type progressTracker struct {
 	mu           sync.Mutex
 	acked        map[raftio.NodeInfo]uint64 // last acknowledged index, by follower and group
@@ -30,14 +30,12 @@ func (p *progressTracker) recordResponses(batch raftpb.MessageBatch) {
 		if p.lastResponse != nil {
 			p.lastResponse[m.From] = time.Now()
 		}
-		if m.Type != raftpb.ReplicateResp || m.Reject {
-			p.mu.Unlock()
-			continue
+		if m.Type == raftpb.ReplicateResp && !m.Reject {
+			if p.acked == nil {
+				p.acked = make(map[raftio.NodeInfo]uint64)
+			}
+			p.acked[raftio.GetNodeInfo(m.ShardID, m.From)] = m.LogIndex
 		}
-		if p.acked == nil {
-			p.acked = make(map[raftio.NodeInfo]uint64)
-		}
-		p.acked[raftio.GetNodeInfo(m.ShardID, m.From)] = m.LogIndex
 		p.mu.Unlock()
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// A shard implements raft.Engine for one Raft group. "Shard" is dragonboat's term for a group.
+// A shard implements raft.Engine for one Raft group.
 type shard struct {
 	r       *Replica
 	id      uint64
@@ -69,8 +69,6 @@ func (s *shard) Propose(ctx context.Context, entry []byte) error {
 		return raft.ErrClosed
 	}
 	defer r.endCall()
-	// Under CPU starvation, dragonboat may forget a leader whose heartbeats are still waiting to be read.
-	// presumedLeader then returns that last known leader.
 	leader := s.presumedLeader()
 	if leader == 0 {
 		return fmt.Errorf("%w: no leader is known", raft.ErrDropped)
@@ -205,45 +203,27 @@ func (s *shard) Transfer(ctx context.Context, to uint64) error {
 	defer r.endCall()
 	// The target declines while it has committed entries to apply, and dragonboat then refuses another request until
 	// this one times out. Callers have often just committed an entry, so give the target time to apply it.
-	select {
-	case <-time.After(r.electionTimeout / 200):
-	case <-ctx.Done():
-	case <-r.closing:
-	}
+	r.sleepPollInterval(ctx)
 	s.transferTarget.Store(to)
 	defer s.transferTarget.CompareAndSwap(to, 0)
 	s.overridePendingTransfer(ctx, to) // dragonboat may still be waiting for an earlier target
 	ticker := time.NewTicker(r.electionTimeout)
 	defer ticker.Stop()
-	for {
+	for due := true; ; {
 		r.mu.Lock()
 		changed := s.leaderChanged
 		r.mu.Unlock()
 		if now, _ := s.Leader(); now == to {
 			return nil
 		}
-		// This fails while another request is pending, which may be our own.
-		_ = r.host.RequestLeaderTransfer(s.id, to)
-		if err := s.awaitLeader(ctx, to, changed, ticker.C); err != nil {
-			return err
+		if due {
+			_ = r.host.RequestLeaderTransfer(s.id, to) // fails while another request is pending, which may be our own
 		}
-	}
-}
-
-// awaitLeader waits until replica to is the leader or retry fires.
-func (s *shard) awaitLeader(ctx context.Context, to uint64, changed <-chan struct{}, retry <-chan time.Time) error {
-	r := s.r
-	for {
 		select {
 		case <-changed:
-			if now, _ := s.Leader(); now == to {
-				return nil
-			}
-			r.mu.Lock()
-			changed = s.leaderChanged
-			r.mu.Unlock()
-		case <-retry:
-			return nil
+			due = false
+		case <-ticker.C:
+			due = true
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-r.closing:
