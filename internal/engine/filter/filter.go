@@ -1,3 +1,9 @@
+// Package filter corrects the Raft messages that dragonboat sends and receives. Chain.list has the filters in order.
+//
+// No filter makes up a vote, an acknowledgment of an entry or a confirmation of a read. "Message filters" in
+// docs/design/engine.md has the safety argument, and the test that fails without each filter.
+//
+// A shard is a Raft group, and Replicate is dragonboat's name for AppendEntries.
 package filter
 
 import (
