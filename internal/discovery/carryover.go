@@ -18,7 +18,7 @@ type Client struct {
 	// period that begins now. It may be nil.
 	Holds func(grace time.Duration) (processes []string, holds backup.Holds)
 	// Keys returns the keys by which the cluster knows this process's client, and those of its predecessors whose holds
-	// have not ended yet. They are no secret. It may be nil.
+	// have not ended yet. Its own comes last. They are no secret. It may be nil.
 	Keys func() []string
 	// OnRestart ends the holds of the clients with these keys, whose processes are proven gone. It does not block, and
 	// may be nil.

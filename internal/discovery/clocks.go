@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
@@ -75,7 +74,7 @@ func (in *Instance) compareClocksLocked(addresses []string, quorum int) time.Dur
 	}
 	for i := len(sources) - 1; i > 0; i-- {
 		if lead := offsets[i] - reference; lead.Abs() > clockTolerance {
-			outlier = describeClock(sources[i], lead, isAgreed)
+			outlier = in.describeClock(sources[i], lead, isAgreed)
 		}
 	}
 	in.clocks.set(agreed, outlier)
@@ -137,12 +136,12 @@ func (in *Instance) clockLeadLocked() time.Duration {
 // clockWarningLocked names a wrong clock, or returns "".
 func (in *Instance) clockWarningLocked() string {
 	if lead := in.clockLeadLocked(); lead != 0 {
-		return describeClock(in.address, lead, true /* isAgreed */)
+		return in.describeClock(in.address, lead, true /* isAgreed */)
 	}
 	return in.clocks.outlier
 }
 
-func describeClock(address string, lead time.Duration, isAgreed bool) string {
+func (in *Instance) describeClock(address string, lead time.Duration, isAgreed bool) string {
 	direction, reference := "ahead of", "this instance's"
 	if lead < 0 {
 		direction = "behind"
@@ -150,5 +149,5 @@ func describeClock(address string, lead time.Duration, isAgreed bool) string {
 	if isAgreed {
 		reference = "most instances'"
 	}
-	return fmt.Sprintf("the clock at %s is %v %s %s: synchronize the clocks", peer.Printable(address), lead.Abs().Round(time.Second), direction, reference)
+	return fmt.Sprintf("the clock at %s is %v %s %s: synchronize the clocks", in.nameOf(address), lead.Abs().Round(time.Second), direction, reference)
 }

@@ -59,9 +59,9 @@ func (in *Instance) reportFromLocked(address string) *report {
 // describeSilenceLocked says why there is no report from address.
 func (in *Instance) describeSilenceLocked(address string) string {
 	if c := in.contacts[address]; c != nil && c.err != nil {
-		return peer.Printable(fmt.Sprintf("%s: %v%s", address, c.err, listenHint(address, c.err)))
+		return peer.Printable(fmt.Sprintf("%s: %v%s", in.nameOf(address), c.err, listenHint(address, c.err)))
 	}
-	return address + ": no answer yet"
+	return in.nameOf(address) + ": no answer yet"
 }
 
 // forgetContactsLocked closes idle streams, and drops the contacts that have been idle for as long.
@@ -79,7 +79,7 @@ func (in *Instance) forgetContactsLocked() {
 			delete(in.contacts, address)
 		}
 	}
-	in.forgetNamesLocked()
+	in.refreshNamesLocked()
 }
 
 // dial opens a stream to the instance at address.
@@ -176,6 +176,9 @@ func (in *Instance) serve(s *peer.Stream) {
 		case request.Call != nil:
 			in.serveCall(request.Call, s)
 			return
+		case request.Table:
+			_ = send(s, message{Rows: in.knownRows()}) // after a failure, the next receive fails too
+			continue
 		case request.Report == nil:
 			return
 		}

@@ -6,8 +6,6 @@ import (
 	"maps"
 	"slices"
 	"time"
-
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
 // A member that the list lacks may have ended, or may be newer than the answer. This file tells the two apart. See
@@ -133,11 +131,11 @@ func (all sightings) addresses() (addresses []string) {
 }
 
 // obstacle names a member that l lacks although it may be running, or returns "".
-func (all sightings) obstacle(l *list) string {
+func (all sightings) obstacle(l *list, nameOf func(address string) string) string {
 	var unaccounted []string
 	for _, s := range all {
 		if !l.has(s.address) && !s.hasDeparted(l) {
-			unaccounted = append(unaccounted, peer.Printable(s.address))
+			unaccounted = append(unaccounted, nameOf(s.address))
 		}
 	}
 	if len(unaccounted) == 0 {

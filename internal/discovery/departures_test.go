@@ -32,7 +32,7 @@ func TestSightingsShowADeparture(t *testing.T) {
 			all, c := make(sightings), clusterOf(1, 1, 2)
 			all.setMembers(c, c.voters(), now)
 			all.learn(&report{Cluster: c, List: listOf(now, 1, 3).digest, Sightings: map[uint64]sightingReport{2: tt.reported}}, own, now)
-			require.Equal(t, tt.departed, all.obstacle(tt.next) == "")
+			require.Equal(t, tt.departed, all.obstacle(tt.next, label{}.at) == "")
 			require.Equal(t, tt.departed, all.report(c, tt.next, now)[2].Ended)
 			require.False(t, all.report(c, own, now)[2].Ended, "it is listed")
 		})

@@ -115,7 +115,7 @@ func (in *Instance) startExchangeLocked(address string) {
 func (in *Instance) reportLocked() *report {
 	in.seq++
 	r := &report{
-		Instance: in.id, Seq: in.seq, Revision: in.revision, Host: in.names.own,
+		Instance: in.id, Seq: in.seq, Revision: in.revision, Label: in.label,
 		Address: in.address, Zone: in.cfg.Engine.Zone, Uptime: in.Uptime(), Groups: in.cfg.Engine.Groups, Level: in.MaxLevel,
 		Age: in.ageLocked(), Machine: in.cfg.Engine.BootID, Resuming: in.resuming != nil,
 		Leaving: in.leaving || in.moving, Available: in.isAvailableLocked(), CannotFound: in.cfg.Engine.Join || in.Uptime() < in.hostAfter,
@@ -132,7 +132,10 @@ func (in *Instance) reportLocked() *report {
 		r.Sightings[r.Replica.ID] = sightingReport{Age: r.Uptime, List: r.List}
 	}
 	if in.learnNamesLocked(r); r.Cluster != nil && (in.following.leader == in.address || !in.hasLeaderLocked()) {
-		r.Hosts = in.memberHostsLocked(r.Cluster)
+		r.Labels = make(map[uint64]label)
+		for _, m := range r.Cluster.Members {
+			r.Labels[m.ID] = in.names.byReplica[m.ID].label
+		}
 	}
 	return r
 }

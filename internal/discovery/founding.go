@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
 // This file founds a cluster. Its safety rests on each condition here and in judge.go: see docs/design/discovery.md,
@@ -66,9 +65,9 @@ func (in *Instance) omissionLocked() string {
 	l := &in.list
 	if r := in.findReportLocked(func(r *report) bool { return !l.has(r.Address) && in.mayBelongLocked(r) }); r != nil {
 		return fmt.Sprintf("the list of Discover lacks the instance at %s, which is running. A cached answer should expire soon. "+
-			"Otherwise the list must name all instances until they have ended, not a sample. If that is another deployment, give each its own Options.Cluster", peer.Printable(r.Address))
+			"Otherwise the list must name all instances until they have ended, not a sample. If that is another deployment, give each its own Options.Cluster", r.name())
 	}
-	return cmp.Or(in.promises.obstacle(l), in.sightings.obstacle(l))
+	return cmp.Or(in.promises.obstacle(l, in.nameOf), in.sightings.obstacle(l, in.nameOf))
 }
 
 // maybeFoundLocked starts to found a cluster if that falls to this instance and nothing forbids it.
@@ -90,7 +89,7 @@ func (in *Instance) maybeFoundLocked() {
 	case len(silent) > 0 && (own.Obstacle == "" || in.list.changes <= sampleChanges):
 		in.waiting = fmt.Sprintf("every listed address must answer or leave the list, but %d of %d do not: %s", len(silent), len(in.list.addresses), silent[0])
 	case own.CannotFound:
-		in.waiting = fmt.Sprintf("%s cannot host a replica: %v", in.address, in.hostErr)
+		in.waiting = fmt.Sprintf("%s cannot host a replica: %v", own.name(), in.hostErr)
 	default:
 		in.waiting = judge(reports, stuckFactor*in.unit())
 	}
@@ -137,7 +136,7 @@ func (in *Instance) found(ctx context.Context, c *cluster, others []*report, clo
 				err = errors.New("it has not accepted")
 			}
 			if err != nil {
-				return fmt.Errorf("%s: %w", r.Address, err)
+				return fmt.Errorf("%s: %w", r.name(), err)
 			}
 			return nil
 		})

@@ -15,39 +15,43 @@ const maxNamedReplicas = 128
 
 // hostnames holds the names under which operators see the instances. No decision depends on them.
 type hostnames struct {
-	own string // Options.Host, or the hostname; immutable
-
 	mu        sync.Mutex // acquired last; writers also hold Instance.mu, so either is enough to read
-	byAddress map[string]string
-	cluster   *cluster // to which the replica IDs belong
+	byAddress map[string]label
+	cluster   *cluster // the one that the instance follows, or else has last heard of
 	byReplica map[uint64]namedAddress
 }
 
-type namedAddress struct{ host, address string }
-
-// String includes the address, since the instances on one machine share a hostname.
-func (n namedAddress) String() string {
-	if n.host == "" {
-		return peer.Printable(n.address)
-	}
-	return fmt.Sprintf("%s (%s)", n.host, peer.Printable(n.address))
+type namedAddress struct {
+	label
+	address string
 }
 
-// cleanHost makes a name printable, and at most as long as DNS allows.
-func cleanHost(host string) string { return fmt.Sprintf("%.253s", peer.Printable(host)) }
+// clean makes a label from another process printable, and bounds its size.
+func (l label) clean() label {
+	return label{fmt.Sprintf("%.255s", peer.Printable(l.Host)), fmt.Sprintf("%.32s", l.Key)}
+}
+
+// at names the instance in a message. It includes the address, since the instances on one machine share a hostname.
+func (l label) at(address string) string {
+	if l.Host == "" {
+		return peer.Printable(address)
+	}
+	return fmt.Sprintf("%s (%s)", l.clean().Host, peer.Printable(address))
+}
 
 // nameOf names the instance at address in a message. The caller may hold any lock.
 func (in *Instance) nameOf(address string) string {
 	in.names.mu.Lock()
 	defer in.names.mu.Unlock()
-	return namedAddress{in.names.byAddress[address], address}.String()
+	return in.names.byAddress[address].at(address)
 }
 
 // nameOfReplica is like nameOf for the instance that hosts or has hosted a replica. It returns "" if that is unknown.
 func (in *Instance) nameOfReplica(id uint64) string {
 	in.names.mu.Lock()
 	defer in.names.mu.Unlock()
-	return in.names.byReplica[id].String()
+	n := in.names.byReplica[id]
+	return n.at(n.address)
 }
 
 // learnNamesLocked takes in the names in a report, which may be the instance's own.
@@ -55,21 +59,26 @@ func (in *Instance) learnNamesLocked(r *report) {
 	n := &in.names
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.byAddress[r.Address] = cleanHost(r.Host)
-	if c := cmp.Or(in.following.cluster, r.Cluster); !r.follows(c) {
+	n.byAddress[r.Address] = r.Label.clean()
+	c := cmp.Or(in.following.cluster, r.Cluster)
+	if !r.follows(c) {
 		return
-	} else if !c.is(n.cluster) {
-		n.cluster, n.byReplica = c, make(map[uint64]namedAddress)
 	}
+	if !c.is(n.cluster) {
+		n.byReplica = make(map[uint64]namedAddress)
+	}
+	n.cluster = c
 	for _, m := range r.Cluster.Members {
 		known := n.byReplica[m.ID]
-		host := cmp.Or(cleanHost(r.Hosts[m.ID]), known.host, n.byAddress[m.Address])
-		if r.hosts(r.Cluster, m.ID) {
-			host = n.byAddress[r.Address]
+		l := cmp.Or(known.label, r.Labels[m.ID].clean(), n.byAddress[m.Address])
+		if r.hosts(c, m.ID) {
+			l = n.byAddress[r.Address]
+		} else if r.hasQuorum() { // only the leader hears every member
+			l = cmp.Or(r.Labels[m.ID].clean(), l)
 		}
-		n.byReplica[m.ID] = namedAddress{host, cmp.Or(m.Address, known.address)}
-		if c := in.contacts[m.Address]; m.Address != in.address && (c == nil || c.report == nil) { // an instance's own word counts more
-			n.byAddress[m.Address] = host
+		n.byReplica[m.ID] = namedAddress{l, cmp.Or(m.Address, known.address)}
+		if l != known.label && m.Address != in.address && m.Address != r.Address { // an old name must not replace that of a successor
+			n.byAddress[m.Address] = l
 		}
 		if len(n.byReplica) > maxNamedReplicas {
 			former := slices.DeleteFunc(slices.Sorted(maps.Keys(n.byReplica)), r.Cluster.hasMember)
@@ -78,21 +87,16 @@ func (in *Instance) learnNamesLocked(r *report) {
 	}
 }
 
-// memberHostsLocked returns the names of c's members for a report.
-func (in *Instance) memberHostsLocked(c *cluster) map[uint64]string {
-	hosts := make(map[uint64]string)
-	for _, m := range c.Members {
-		hosts[m.ID] = in.names.byReplica[m.ID].host
+// refreshNamesLocked updates the own label, and drops those that are neither listed, nor in contact, nor a member's.
+func (in *Instance) refreshNamesLocked() {
+	if in.cfg.Client.Keys != nil {
+		keys := in.cfg.Client.Keys()
+		in.label.Key = keys[len(keys)-1]
 	}
-	return hosts
-}
-
-// forgetNamesLocked drops the names of the addresses that are neither listed, nor in contact, nor a member's.
-func (in *Instance) forgetNamesLocked() {
 	in.names.mu.Lock()
 	defer in.names.mu.Unlock()
 	members := in.sightings.addresses()
-	maps.DeleteFunc(in.names.byAddress, func(address, _ string) bool {
+	maps.DeleteFunc(in.names.byAddress, func(address string, _ label) bool {
 		return address != in.address && in.contacts[address] == nil && !in.list.has(address) && !slices.Contains(members, address)
 	})
 }

@@ -69,6 +69,7 @@ type Instance struct {
 	address     string     // "" until it is found in the list
 	addressErr  error      // why there is no address, or why it is not this instance's alone
 	moving      bool       // the list has this machine under another address, which the instance takes once it hosts no replica
+	label       label
 	list        list
 	contacts    map[string]*contact // the other instances, by address
 	turn        int                 // position in the list of the next address to try in a search
@@ -109,7 +110,7 @@ func New(cfg Config) (*Instance, error) {
 	}
 	in.list.rooted, in.clocks.compared = make(map[string]bool), make(chan struct{})
 	hostname, _ := os.Hostname() // without one, the address names the instance
-	in.names.own, in.names.byAddress = cleanHost(cmp.Or(cfg.Engine.Host, hostname)), make(map[string]string)
+	in.label.Host, in.names.byAddress = cmp.Or(cfg.Engine.Host, hostname), make(map[string]label)
 	in.list.maxAge = in.Discovery.AnswerAge
 	in.cfg.Engine.Schedule = &in.schedule
 	in.lookUpAsListed()

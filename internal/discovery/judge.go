@@ -15,12 +15,12 @@ func judge(reports []*report, stuck time.Duration) string {
 	for _, r := range reports {
 		switch {
 		case r.Obstacle != "":
-			return r.Address + ": " + peer.Printable(r.Obstacle)
+			return r.name() + ": " + peer.Printable(r.Obstacle)
 		case r.Groups != own.Groups:
-			return fmt.Sprintf("Options.Groups is %d at %s and %d at %s: it must be the same", own.Groups, own.Address, r.Groups, r.Address)
+			return fmt.Sprintf("Options.Groups is %d at %s and %d at %s: it must be the same", own.Groups, own.name(), r.Groups, r.name())
 		case r.List != own.List:
 			return fmt.Sprintf("the lists of Discover differ: %s has %d addresses, and %s has %d. A cached answer should expire soon. "+
-				"Otherwise the list must name all instances, not a sample", own.Address, own.ListSize, r.Address, r.ListSize)
+				"Otherwise the list must name all instances, not a sample", own.name(), own.ListSize, r.name(), r.ListSize)
 		}
 	}
 	for _, r := range reports {

@@ -14,7 +14,7 @@ import (
 
 // A message is a request or its response. At most one of the fields of a request is set.
 type message struct {
-	Report           *report  `json:"report,omitempty"`             // describes the sender; absent from a request with Link or Call
+	Report           *report  `json:"report,omitempty"`             // describes the sender; absent from a request with Link, Call or Table
 	ListsYou         bool     `json:"lists_you,omitempty"`          // the sender's list names the receiver
 	ListsYourCluster bool     `json:"lists_your_cluster,omitempty"` // and most members in the receiver's latest report
 	Stalled          bool     `json:"stalled,omitempty"`            // the sender's probe passes, since only silent addresses block a founding
@@ -27,10 +27,12 @@ type message struct {
 	Promote    uint64          `json:"promote,omitempty"` // the replica that must become a voter
 	Link       *linkRequest    `json:"link,omitempty"`    // turns the stream into a client's link
 	Call       json.RawMessage `json:"call,omitempty"`    // an administrative call for the receiver's replica
+	Table      bool            `json:"table,omitempty"`   // asks for Rows; release 6691710f closes the stream
 
 	// The fields of a response.
 	Refusal   string            `json:"refusal,omitempty"`   // why the request was not carried out
 	Carryover *backup.Carryover `json:"carryover,omitempty"` // answers an accepted proposal
+	Rows      []Row             `json:"rows,omitempty"`
 }
 
 // A report describes an instance. It is immutable.
@@ -73,13 +75,21 @@ type report struct {
 	Replaced string `json:"replaced,omitempty"` // ID of a cluster that must end, since one with higher tokens has run
 
 	// These fields are only shown to operators. Release 6691710f omits them.
-	Host  string            `json:"host,omitempty"`
-	Hosts map[uint64]string `json:"hosts,omitempty"` // of the members; set by the leader, and by all while there is none
+	Label  label            `json:"label,omitzero"`
+	Labels map[uint64]label `json:"labels,omitempty"` // of the members; set by the leader, and by all while there is none
 
 	// These times are in Unix milliseconds.
 	Clock      int64 `json:"clock,omitempty"`       // its wall clock
 	AgreedTime int64 `json:"agreed_time,omitempty"` // the time on which most clocks agree, if they do
 }
+
+// A label identifies an instance to operators.
+type label struct {
+	Host string `json:"host,omitempty"` // Options.Host, or the hostname
+	Key  string `json:"key,omitempty"`  // of its client, whose number would repeat from cluster to cluster
+}
+
+func (r *report) name() string { return r.Label.at(r.Address) }
 
 // follows reports whether the instance follows c, which may be nil.
 func (r *report) follows(c *cluster) bool { return c.is(r.Cluster) }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
 // This file resumes the replica of a former process. Its safety rests on each condition here: see
@@ -132,12 +131,12 @@ func (in *Instance) isGapShortLocked(p *resumption) bool {
 type promises map[string]time.Duration
 
 // obstacle names a promise that forbids a founding by l, or returns "".
-func (all promises) obstacle(l *list) string {
+func (all promises) obstacle(l *list, nameOf func(address string) string) string {
 	maps.DeleteFunc(all, func(_ string, at time.Duration) bool { return l.askedAt-at >= l.answerAge() })
 	for _, address := range slices.Sorted(maps.Keys(all)) {
 		if !l.has(address) {
 			return fmt.Sprintf("the instance at %s is not listed, but may have restarted since a cached answer of Discover. That is ruled out %v after its restart",
-				peer.Printable(address), l.answerAge())
+				nameOf(address), l.answerAge())
 		}
 	}
 	return ""

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
 // This file weighs the evidence that the list is wrong. See docs/design/discovery.md, "When the list is wrong".
@@ -162,5 +160,5 @@ func (in *Instance) rivalWarningLocked() string {
 		return ""
 	}
 	return fmt.Sprintf("another cluster is running at %s, and does not share these locks. If it is of this deployment, correct the list of Discover. "+
-		"If not, give each deployment its own Options.Cluster", peer.Printable(r.Address))
+		"If not, give each deployment its own Options.Cluster", r.name())
 }

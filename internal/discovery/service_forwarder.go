@@ -98,7 +98,7 @@ func (f *ServiceForwarder) Forward(ctx context.Context, retry Retry, request fun
 			case a.address == "":
 				failure, exhausted = cmp.Or(failure, a.err), true
 			default:
-				failure = fmt.Errorf("%w: the call was forwarded to %s, and may or may not have taken effect: %v", errs.ErrNoQuorum, a.address, a.err)
+				failure = fmt.Errorf("%w: the call was forwarded to %s, and may or may not have taken effect: %v", errs.ErrNoQuorum, f.in.nameOf(a.address), a.err)
 				exhausted = exhausted || retry == RetryNever && !errors.Is(a.err, ErrNotServing)
 			}
 		}
@@ -164,7 +164,7 @@ func (f *ServiceForwarder) chooseLocked(call *serviceCall) (*serviceStream, erro
 		case v == nil || v.err != nil && v.failedAt < call.startedAt-f.hedgeDelay():
 			undialed = append(undialed, address)
 		case v.err != nil:
-			cause = peer.Printable(fmt.Sprintf("%s: %v", address, v.err))
+			cause = peer.Printable(fmt.Sprintf("%s: %v", in.nameOf(address), v.err))
 		case v.stream == nil:
 			isDialing = true
 		case chosen == nil || address == f.current:

@@ -1,0 +1,124 @@
+package discovery
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+)
+
+// A Table shows the instances to an operator.
+type Table struct {
+	Rows  []Row             // sorted by name
+	Names map[uint64]string // by client number and by replica ID, including those of recent members
+	Self  string            // this instance's name
+}
+
+// A Row describes an address that is listed or a member's. It travels between releases, so its keys must not change.
+type Row struct {
+	label
+	Name    string `json:"-"` // the host, host@address if that is shared, or the address if it is unknown
+	Address string `json:"address"`
+	Zone    string `json:"zone,omitempty"`
+	Level   byte   `json:"level,omitempty"`
+	Client  uint64 `json:"client,omitempty"`
+	Replica uint64 `json:"replica,omitempty"`
+	Voting  bool   `json:"voting,omitempty"`
+	Answers bool   `json:"answers,omitempty"`
+	Error   string `json:"error,omitempty"` // why it does not answer; empty if it was not asked
+}
+
+// Table returns the instances as the leader knows them, since only that hears from all. If no leader answers before ctx
+// ends, it returns what this instance knows.
+func (in *Instance) Table(ctx context.Context) Table {
+	t := Table{Rows: in.leaderRows(ctx), Names: make(map[uint64]string)}
+	if t.Rows == nil {
+		t.Rows = in.knownRows()
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	n := &in.names
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	sharers := make(map[string]int)
+	for _, r := range t.Rows {
+		n.byAddress[r.Address] = cmp.Or(r.clean(), n.byAddress[r.Address]) // a new leader has never heard the dead
+		sharers[n.byAddress[r.Address].Host]++
+	}
+	name := func(host, address string) string {
+		if host != "" && sharers[host] > 1 {
+			host += "@" + address
+		}
+		return peer.Printable(cmp.Or(host, address))
+	}
+	for id, r := range n.byReplica {
+		t.Names[id] = name(r.Host, r.address)
+	}
+	for i, r := range t.Rows {
+		if t.Rows[i].Name = name(n.byAddress[r.Address].Host, r.Address); r.Client != 0 {
+			t.Names[r.Client] = t.Rows[i].Name
+		}
+	}
+	t.Self = name(in.label.clean().Host, in.address)
+	slices.SortFunc(t.Rows, func(a, b Row) int { return cmp.Compare(a.Name, b.Name) })
+	return t
+}
+
+// leaderRows asks another instance that leads, or returns nil. It is no exchange, whose failure would count against the
+// leader.
+func (in *Instance) leaderRows(ctx context.Context) []Row {
+	in.mu.Lock()
+	leader, found := in.following.leader, in.hasLeaderLocked() && in.following.leader != in.address
+	in.mu.Unlock()
+	if !found || ctx.Err() != nil {
+		return nil
+	}
+	ctx, cancel := in.Clock.WithTimeout(ctx, in.unit())
+	defer cancel()
+	s, err := in.dial(ctx, leader)
+	if err != nil {
+		return nil
+	}
+	defer s.Close()
+	defer context.AfterFunc(ctx, s.Close)()
+	_ = send(s, message{Table: true}) // after a failure here or below, there are no rows
+	response, _ := receiveMessage(s, maxMessageBytes)
+	return response.Rows
+}
+
+// A ClientRegistry is a Replica that knows the numbers of the clients, by their keys.
+type ClientRegistry interface{ ClientNumbers() map[string]uint64 }
+
+// knownRows describes the instances without asking any.
+func (in *Instance) knownRows() (rows []Row) {
+	var clients map[string]uint64
+	if r, ok := in.Hosted().(ClientRegistry); ok {
+		clients = r.ClientNumbers()
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	c, all := cmp.Or(in.following.cluster, in.names.cluster, new(cluster)), map[string]member{in.address: {}}
+	for _, address := range in.list.addresses {
+		all[address] = member{}
+	}
+	for _, m := range c.Members {
+		all[m.Address] = m
+	}
+	delete(all, "")
+	for address, m := range all {
+		r := in.reportFromLocked(address)
+		l := in.names.byAddress[address]
+		row := Row{label: l, Address: address, Client: clients[l.Key], Answers: r != nil}
+		if r == nil || r.Resuming || r.hosts(c, m.ID) { // otherwise it has restarted without its replica
+			row.Replica, row.Voting = m.ID, m.Voting
+		}
+		if contact := in.contacts[address]; r != nil {
+			row.Zone, row.Level = r.Zone, r.Level
+		} else if contact != nil && contact.err != nil {
+			row.Error = contact.err.Error()
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
