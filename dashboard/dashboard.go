@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -152,7 +153,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		resp.writeError(&httpError{http.StatusNotFound, "Page not found."})
 	case !resp.requireMethod(http.MethodGet, http.MethodHead):
 	case !isStaticFile(name) && !pagesServedBeforeID[name] && lacksID(h.node.Status()):
-		resp.writeError(&httpError{http.StatusServiceUnavailable, "This replica has no id yet: " + h.node.Status().Health.Summary + "."})
+		resp.writeError(&httpError{http.StatusServiceUnavailable, "This process has no id yet: " + h.node.Status().Health.Summary + "."})
 	case name == "events":
 		h.serveEvents(resp)
 	case isPage:
@@ -267,10 +268,8 @@ type responder struct {
 
 // requireMethod reports whether the request uses one of the given methods. If not, it responds with status 405.
 func (rs *responder) requireMethod(methods ...string) bool {
-	for _, m := range methods {
-		if rs.r.Method == m {
-			return true
-		}
+	if slices.Contains(methods, rs.r.Method) {
+		return true
 	}
 	rs.w.Header().Set("Allow", strings.Join(methods, ", "))
 	rs.writeError(&httpError{http.StatusMethodNotAllowed, "The method must be " + strings.Join(methods, " or ") + "."})

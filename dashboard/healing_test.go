@@ -54,7 +54,7 @@ func TestHealingIsShown(t *testing.T) {
 		c.Up().AwaitHealed()
 		require.NotContains(t, well(t, h).Body.String(), "memberChanges")
 		page := get(h, "/cluster").Body.String()
-		require.Contains(t, page, "Served by replica 1")
+		require.Contains(t, page, "Served by <bdi>replica 1")
 		require.NotContains(t, page, "Membership changes")
 
 		c.Nodes[4].Wipe()

@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -42,13 +44,15 @@ type history struct {
 	changes       []api.Change  // all lock changes
 	completeSince time.Time     // time from which no lock change is missing; zero unless a watch is running and in sync
 	owners        ownerCache
+	elections     map[string]bool // the locks whose holder publishes a value, according to the watch
+	contended     uint64          // requests that the watch has seen queue since the last poll, without standbys
 	watching      bool
 	changeBudget  int // how many more changes may be recorded before the next poll; the watch stops at 0
 }
 
 // startHistory starts recording the history of a node. Recording stops when the node closes.
 func startHistory(node *quorumlock.Node) *history {
-	h := &history{node: node, sampleSpan: pollInterval, terms: make(map[int]uint64), owners: make(ownerCache)}
+	h := &history{node: node, sampleSpan: pollInterval, terms: make(map[int]uint64), owners: make(ownerCache), elections: make(map[string]bool)}
 	h.pollPeriodically()
 	return h
 }
@@ -77,6 +81,7 @@ func (h *history) poll() (ok bool) {
 		return false
 	}
 	latencies := h.node.Stats().Waits // histogram of the time from an acquire to its grant
+	names := knownInstances(h.node).Names
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	rate := 0.0
@@ -85,12 +90,15 @@ func (h *history) poll() (ok bool) {
 	}
 	h.wasReady = h.wasReady || s.Ready
 	if h.lastStatus.Ready { // a replica that is not ready may be replaying old changes from the log
-		d := h.sampleLocked(s, now)
+		d := h.sampleLocked(s, now, names)
 		d.latency = buckets(latencies.Counts).minus(h.lastLatencies.Counts)
 		rate = float64(d.grants+d.queuedAcquires) / d.duration.Seconds()
+		if !h.completeSince.IsZero() { // the counters include standbys, which matter little at a rate that stops the watch
+			d.queuedAcquires = h.contended
+		}
 		h.addSampleLocked(d)
 	}
-	h.lastStatus, h.lastLatencies, h.lastPoll = s, latencies, now
+	h.lastStatus, h.lastLatencies, h.lastPoll, h.contended = s, latencies, now, 0
 	h.changeBudget = int(maxChangeRate * pollInterval / time.Second)
 	// rate omits releases and other changes, so the watch starts only well below the limit.
 	if s.Ready && !h.watching && rate < maxChangeRate/4 && countLocks(s) <= maxWatchedLocks {
@@ -105,7 +113,7 @@ func (h *history) poll() (ok bool) {
 func hasClusterStats(s quorumlock.Status) bool { return !s.Client || s.Voters != nil }
 
 // sampleLocked returns the activity since the last poll, and records leader changes. The caller must hold h.mu.
-func (h *history) sampleLocked(s quorumlock.Status, now time.Time) sample {
+func (h *history) sampleLocked(s quorumlock.Status, now time.Time, names map[uint64]string) sample {
 	d := sample{start: h.lastPoll, duration: max(now.Sub(h.lastPoll), time.Millisecond)}
 	for i, g := range s.Groups {
 		prev := h.lastStatus.Groups[i]
@@ -115,7 +123,7 @@ func (h *history) sampleLocked(s quorumlock.Status, now time.Time) sample {
 		}
 		if h.terms[i] != 0 {
 			d.leaderChanges++
-			c := api.Change{Kind: "leader", At: now, Cause: fmt.Sprintf("replica %d became Raft leader", g.Leader)}
+			c := api.Change{Kind: "leader", At: now, Cause: processName(g.Leader, names[g.Leader]) + " became Raft leader"}
 			if len(s.Groups) > 1 {
 				c.Cause += fmt.Sprintf(" of group %d", i)
 			}
@@ -184,6 +192,7 @@ func (h *history) watch() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.watching, h.changes, h.completeSince = false, nil, time.Time{}
+	clear(h.elections)
 }
 
 // recordChange records an event of the watch, and reports whether the watch should continue.
@@ -195,6 +204,21 @@ func (h *history) recordChange(e quorumlock.Event) (ok bool) {
 		h.completeSince = time.Now()
 	case quorumlock.EventMissed:
 		h.changes, h.completeSince = nil, time.Time{}
+		clear(h.elections)
+	case quorumlock.EventReleased, quorumlock.EventLost:
+		delete(h.elections, e.Name)
+	case quorumlock.EventQueued:
+		if !h.elections[e.Name] && !strings.HasSuffix(e.Name, cron.LockSuffix) {
+			h.contended++
+		}
+	}
+	if e.Value != "" {
+		h.elections[e.Name] = true
+	}
+	for _, l := range e.Locks {
+		if isElection(&l) {
+			h.elections[l.Name] = true
+		}
 	}
 	h.owners.fillOwner(&e)
 	if e.Name == "" { // a snapshot, synced or missed event, which concerns no single lock

@@ -23,19 +23,13 @@ func (h *handler) loadJobs(ctx context.Context, r *http.Request) (any, error) {
 		return nil, err
 	}
 	v := jobsPage{Jobs: api.Jobs{Stale: usesStaleReads(ctx), Prefix: prefix, Limit: limit, After: after, Jobs: []api.Job{}}, SuccessMessage: successMessages[r.URL.Query().Get("done")]}
-	now := time.Now()
-	var preceding []string
+	infos, v.Previous, v.Next = cutPage(infos, limit, func(i quorumlock.JobInfo) (string, bool) { return i.Name, i.Name > after })
+	now, names := time.Now(), h.instances(ctx).Names
 	for _, i := range infos {
-		switch {
-		case i.Name <= after:
-			preceding = append(preceding, i.Name)
-		case len(v.Jobs.Jobs) < limit:
-			v.Jobs.Jobs = append(v.Jobs.Jobs, toAPIJob(i, now))
-		case v.Next == "":
-			v.Next = v.Jobs.Jobs[limit-1].Name
-		}
+		job := toAPIJob(i, now)
+		job.InstanceName = names[i.Replica]
+		v.Jobs.Jobs = append(v.Jobs.Jobs, job)
 	}
-	v.Previous = previousCursor(preceding, limit)
 	h.describeReplicaClaimants(ctx, v.Jobs.Jobs)
 	h.describeClientClaimants(ctx, v.Jobs.Jobs)
 	return v, nil

@@ -3,6 +3,7 @@ package dashboard
 import (
 	"context"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
@@ -39,7 +40,6 @@ func (v healthView) Heading() string { return healthStyles[v.Level][1] }
 type overviewPage struct {
 	clusterPage
 	api.Overview
-	HealthBanner  healthView   `json:"-"` // the health, for display at the top of the page
 	Charts        []chart      `json:"-"`
 	Latency       latencyChart `json:"-"`
 	Since         time.Time    `json:"-"` // start of the charts
@@ -54,22 +54,17 @@ func (p overviewPage) ScanIsOld() bool {
 
 // loadOverview loads the start page: the state of the cluster, elections, lock contention, recent events and charts.
 func (h *handler) loadOverview(ctx context.Context, r *http.Request) (any, error) {
-	data, err := h.loadCluster(ctx, r)
+	q, err := parseQuery(r)
 	if err != nil {
 		return nil, err
 	}
-	s := h.node.Status()
-	v := overviewPage{
-		clusterPage: data.(clusterPage), HealthBanner: healthOf(s),
-		Overview: api.Overview{Contended: []api.Lock{}, Blockers: []api.Blocker{}},
+	v := overviewPage{clusterPage: h.loadCluster(ctx), Overview: api.Overview{Contended: []api.Lock{}, Blockers: []api.Blocker{}}}
+	v.SuccessMessage = successMessages[q.Get("done")] // the redirect after an action names it
+	for _, m := range slices.Concat(v.Members, v.Instances) {
+		v.HighestLevel = max(v.HighestLevel, m.MaxLevel)
 	}
-	v.CanListLocks = usesStaleReads(ctx) // stale reads use local state, and need no quorum
-	switch v.Health {                    // set by loadCluster, which also checks for a quorum
-	case "ok", "degraded", "critical":
-		v.CanListLocks = true
-	default: // no quorum is confirmed, so show that result instead of the locally known health
-		v.HealthBanner.Level, v.HealthBanner.Text = v.Health, v.Detail
-	}
+	// Stale reads use local state, and need no quorum.
+	v.CanListLocks = usesStaleReads(ctx) || slices.Contains([]string{"ok", "degraded", "critical"}, v.Health)
 	if v.CanListLocks {
 		slots := v.Slots // the survey may outlive this call
 		v.Overview = h.surveys.get(ctx, func(ctx context.Context) (api.Overview, time.Duration) { return h.survey(ctx, slots) })

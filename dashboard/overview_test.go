@@ -174,7 +174,7 @@ func TestCharts(t *testing.T) {
 	p.lastStatus, p.lastPoll = status(1, 0), begun
 	for i := range uint64(1000) {
 		s, now := status(1+i/500, 50*(i+1)), begun.Add(time.Duration(i+1)*pollInterval)
-		p.addSampleLocked(p.sampleLocked(s, now))
+		p.addSampleLocked(p.sampleLocked(s, now, nil))
 		p.lastStatus, p.lastPoll = s, now
 	}
 	all, _, since := p.charts()

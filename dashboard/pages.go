@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 	"sync"
@@ -88,23 +89,37 @@ func parsePaging(r *http.Request, filterKey string) (filter, after string, limit
 	return filter, after, limit, err
 }
 
+// cutPage returns a page of a sorted list, and the cursors of the pages around it. cursor returns that of an item, and
+// whether it comes after the requested one.
+func cutPage[T any](all []T, limit int, cursor func(T) (string, bool)) (page []T, previous, next string) {
+	start := sort.Search(len(all), func(i int) bool {
+		_, isAfter := cursor(all[i])
+		return isAfter
+	})
+	if start > limit {
+		previous, _ = cursor(all[start-limit-1])
+	}
+	if start+limit < len(all) {
+		next, _ = cursor(all[start+limit-1])
+	}
+	return all[start:min(start+limit, len(all))], previous, next
+}
+
 // loadCluster loads the health, groups and members of the cluster. Without a quorum it falls back to the replica's
 // local status.
-func (h *handler) loadCluster(ctx context.Context, r *http.Request) (any, error) {
-	q, err := parseQuery(r)
-	if err != nil {
-		return nil, err
-	}
+func (h *handler) loadCluster(ctx context.Context) clusterPage {
+	instances := h.instances(ctx)
 	ctx, cancel := context.WithTimeout(ctx, overviewQueryTimeout)
 	defer cancel()
 	quorumErrs := h.checkQuorum(ctx)
-	err = quorumError(quorumErrs)
+	err := quorumError(quorumErrs)
 	var (
 		openSessions []quorumlock.SessionInfo
 		clients      []quorumlock.ClientInfo
 		members      []quorumlock.Member
 		slots        []api.Slot
-		locks        = countLocks(h.node.Status())
+		own          = h.node.Status()
+		locks        = countLocks(own)
 	)
 	if err == nil {
 		// The calls run concurrently, because three of them wait for the owners of the slots (shards of the fast tier,
@@ -118,52 +133,53 @@ func (h *handler) loadCluster(ctx context.Context, r *http.Request) (any, error)
 		wg.Wait()
 		err = cmp.Or(errs[:]...)
 	}
-	s := h.node.Status()
+	hasQuorum := err == nil
+	if errors.Is(err, errNoID) { // the health already explains the wait
+		err = nil
+	}
+	s, nextStep := h.status(err)
 	v := api.Cluster{
 		Health: string(s.Health.Level), Detail: s.Health.Summary, Replica: s.ReplicaID,
 		Epoch: s.Epoch, // increases at each start of the process
 		Ready: s.Ready, Sessions: s.Sessions, Holds: s.Holds, Waits: s.Waits,
 		Level: s.Level, MaxLevel: s.MaxLevel, // feature levels (format versions): the active one, and the highest supported
-		Warnings: slices.DeleteFunc(s.Warnings, func(w string) bool { return w == s.Health.String() }), Members: []api.Member{},
+		Warnings: slices.DeleteFunc(own.Warnings, func(w string) bool { return w == own.Health.String() }), Members: []api.Member{},
 		Clients: len(clients), Client: s.Client,
 		Link:  s.Link, // on a client, the ID of the replica that it is connected to
-		Slots: slots, MemberChanges: toAPIMemberChanges(s),
+		Slots: slots, MemberChanges: toAPIMemberChanges(s, instances.Names),
 		Voters: s.Health.Voters, Reachable: s.Health.Reachable,
 		Spare: s.Health.Spare, // how many more voters may fail before the quorum is lost
-		Since: s.Health.Since, ClusterID: s.ClusterID,
+		Since: s.Health.Since, ClusterID: s.ClusterID, NextStep: nextStep,
+		Instance: h.deployment() == raft.WithDiscover, InstanceName: instances.Self, Instances: toAPIInstances(s, instances),
 	}
 	for i, g := range s.Groups {
 		v.Groups = append(v.Groups, api.Group{Leader: g.Leader, Term: g.Term, Applied: g.Applied, Locks: g.Locks,
-			Token: formatToken(g.Token), Majority: quorumErrs[i] == nil})
+			Token: formatToken(g.Token), Majority: quorumErrs[i] == nil, LeaderName: instances.Names[g.Leader]})
 	}
-	switch {
-	case errors.Is(err, errNoID): // the health summary already explains the wait
-	case err != nil && s.Err == nil && s.Health.Level != quorumlock.HealthStarting: // the quorum check can fail before Status reports the loss
-		v.Health, v.Detail = string(quorumlock.HealthNoMajority), err.Error()
-	case s.Health.Level == quorumlock.HealthOK:
+	for i, slot := range slots {
+		slots[i].InstanceName = instances.Names[slot.Owner]
+	}
+	if s.Health.Level == quorumlock.HealthOK {
 		v.Detail = "" // a healthy cluster needs no detail
 	}
-	v.NextStep, v.Instance = nextStep(h.deployment(), quorumlock.HealthLevel(v.Health), s), h.deployment() == raft.WithDiscover
-	if err != nil {
-		members, v.Members = nil, knownVoters(s)
+	if !hasQuorum {
+		members = knownVoters(s)
 	}
-	for _, member := range members {
-		v.Members = append(v.Members, withMemberCounts(toAPIMember(s, member), openSessions, clients))
+	for i, member := range members {
+		v.Members = append(v.Members, toAPIMember(s, member))
+		v.Members[i].InstanceName = instances.Names[member.ID]
+	}
+	if hasQuorum {
+		fillCounts(&v, openSessions, clients)
 	}
 	fillDeprecated(&v, s)
-	// The redirect after an admin action names that action in the parameter "done".
-	p := clusterPage{Cluster: v, Locks: locks, HasGroupStats: hasClusterStats(s), SuccessMessage: successMessages[q.Get("done")]}
-	for _, m := range v.Members {
-		p.HighestLevel = max(p.HighestLevel, m.MaxLevel)
-	}
-	return p, nil
+	return clusterPage{Cluster: v, Locks: locks, HealthBanner: healthOf(s)}
 }
 
 // knownVoters returns the voters that this node knows without asking a quorum.
-func knownVoters(s quorumlock.Status) []api.Member {
-	all := []api.Member{}
+func knownVoters(s quorumlock.Status) (all []quorumlock.Member) {
 	for _, id := range slices.Sorted(maps.Keys(s.Voters)) {
-		all = append(all, toAPIMember(s, quorumlock.Member{ID: id, Address: s.Voters[id], Voting: true}))
+		all = append(all, quorumlock.Member{ID: id, Address: s.Voters[id], Voting: true})
 	}
 	return all
 }
@@ -183,21 +199,30 @@ func (h *handler) checkQuorum(ctx context.Context) []error {
 	return h.node.Admin().CheckQuorum(ctx)
 }
 
-// withMemberCounts returns m with its numbers of sessions, holds, waits and clients filled in.
-func withMemberCounts(m api.Member, openSessions []quorumlock.SessionInfo, clients []quorumlock.ClientInfo) api.Member {
-	var counts [4]int
-	for _, i := range openSessions {
-		if i.Replica == m.Replica {
-			counts[0], counts[1], counts[2] = counts[0]+1, counts[1]+i.Holds, counts[2]+i.Waits
-		}
+// fillCounts sets the numbers of sessions, holds, waits and clients of each member and instance.
+func fillCounts(v *api.Cluster, openSessions []quorumlock.SessionInfo, clients []quorumlock.ClientInfo) {
+	type counts struct{ sessions, holds, waits int }
+	byProcess, linked := make(map[uint64]counts), make(map[uint64]int)
+	for _, s := range openSessions {
+		c := byProcess[s.Replica]
+		byProcess[s.Replica] = counts{c.sessions + 1, c.holds + s.Holds, c.waits + s.Waits}
 	}
 	for _, c := range clients {
-		if c.Replica == m.Replica {
-			counts[3]++
+		linked[c.Replica]++
+	}
+	delete(linked, 0) // those whose replica is unknown
+	fill := func(m *api.Member, process uint64) {
+		c, clients := byProcess[process], linked[m.Replica]
+		if m.Clients = &clients; process != 0 {
+			m.Sessions, m.Holds, m.Waits = &c.sessions, &c.holds, &c.waits
 		}
 	}
-	m.Sessions, m.Holds, m.Waits, m.Clients = &counts[0], &counts[1], &counts[2], &counts[3]
-	return m
+	for i, m := range v.Members {
+		fill(&v.Members[i], m.Replica)
+	}
+	for i, m := range v.Instances {
+		fill(&v.Instances[i], m.Client)
+	}
 }
 
 // quorumError summarizes the results of checkQuorum. It returns nil if every group has a quorum, and otherwise the
@@ -226,7 +251,7 @@ func quorumError(quorumErrs []error) error {
 // reported with its maximum overcount (Over).
 func (h *handler) loadBusiest(context.Context, *http.Request) (any, error) {
 	s := h.node.Stats()
-	v := api.Busiest{Replica: h.node.Status().ReplicaID, Since: s.Since, Names: []api.BusyName{}}
+	v := api.Busiest{Replica: h.node.Status().ReplicaID, InstanceName: knownInstances(h.node).Self, Since: s.Since, Names: []api.BusyName{}}
 	for _, n := range s.Busiest[:min(len(s.Busiest), defaultLimit)] {
 		v.Names = append(v.Names, api.BusyName{Name: n.Name, Calls: n.Calls, Over: n.Over})
 	}
@@ -260,6 +285,10 @@ func (h *handler) loadLock(ctx context.Context, r *http.Request) (any, error) {
 	v := lockPage{Lock: toAPILock(info, from, maxWaitersShown), SuccessMessage: successMessages[q.Get("done")], YieldRequested: q.Get("done") == string(RequestYield)}
 	v.Stale = usesStaleReads(ctx)
 	v.Changes, v.ChangesSince = h.history.lockChanges(info.Name, maxChangesShown)
+	names := h.instances(ctx).Names
+	for i, w := range v.Waiters {
+		v.Waiters[i].InstanceName = names[w.Replica]
+	}
 	if len(v.Holders) == 0 {
 		return v, nil
 	}
@@ -271,8 +300,8 @@ func (h *handler) loadLock(ctx context.Context, r *http.Request) (any, error) {
 	for _, i := range openSessions {
 		waits[i.ID.String()] = i.Waits
 	}
-	for i := range v.Holders {
-		v.Holders[i].SessionWaits = waits[v.Holders[i].Session]
+	for i, holder := range v.Holders {
+		v.Holders[i].SessionWaits, v.Holders[i].InstanceName = waits[holder.Session], names[holder.Replica]
 	}
 	return v, nil
 }
@@ -292,23 +321,15 @@ func (h *handler) loadSessions(ctx context.Context, r *http.Request) (any, error
 	if err != nil {
 		return nil, err
 	}
-	v := api.Sessions{Stale: usesStaleReads(ctx), Owner: owner, Limit: limit, After: after, Sessions: []api.Session{}}
-	var preceding []string
-	for _, i := range openSessions {
-		if !strings.Contains(i.Owner, owner) && i.ID.String() != owner {
-			continue
-		}
-		v.Total++
-		switch {
-		case i.ID.Compare(last) <= 0:
-			preceding = append(preceding, i.ID.String())
-		case len(v.Sessions) < limit:
-			v.Sessions = append(v.Sessions, toAPISession(i))
-		case v.Next == "":
-			v.Next = v.Sessions[limit-1].ID
-		}
+	names := h.instances(ctx).Names
+	matches := slices.DeleteFunc(openSessions, func(i quorumlock.SessionInfo) bool {
+		return !strings.Contains(i.Owner, owner) && i.ID.String() != owner && names[i.Replica] != owner
+	})
+	page, previous, next := cutPage(matches, limit, func(i quorumlock.SessionInfo) (string, bool) { return i.ID.String(), i.ID.Compare(last) > 0 })
+	v := api.Sessions{Stale: usesStaleReads(ctx), Owner: owner, Limit: limit, After: after, Total: len(matches), Previous: previous, Next: next, Sessions: []api.Session{}}
+	for _, i := range page {
+		v.Sessions = append(v.Sessions, toAPISession(i, names))
 	}
-	v.Previous = previousCursor(preceding, limit)
 	return v, nil
 }
 
@@ -328,24 +349,14 @@ func (h *handler) loadClients(ctx context.Context, r *http.Request) (any, error)
 	if err != nil {
 		return nil, err
 	}
-	v := api.Clients{Stale: usesStaleReads(ctx), Owner: owner, Limit: limit, After: after, Clients: []api.Client{}}
-	var preceding []string
-	for _, c := range all {
-		if !strings.Contains(c.Owner, owner) {
-			continue
-		}
-		v.Total++
-		switch {
-		case c.ID <= last:
-			preceding = append(preceding, formatUint(c.ID))
-		case len(v.Clients) < limit:
-			v.Clients = append(v.Clients, api.Client{Client: c.ID, Owner: c.Owner, Replica: c.Replica, LinkedAt: c.LinkedAt, RenewedAt: c.RenewedAt,
-				TTL: c.TTL, Sessions: c.Sessions, Holds: c.Holds, Waits: c.Waits})
-		case v.Next == "":
-			v.Next = formatUint(v.Clients[limit-1].Client)
-		}
+	names := h.instances(ctx).Names
+	matches := slices.DeleteFunc(all, func(c quorumlock.ClientInfo) bool { return !strings.Contains(c.Owner, owner) })
+	page, previous, next := cutPage(matches, limit, func(c quorumlock.ClientInfo) (string, bool) { return formatUint(c.ID), c.ID > last })
+	v := api.Clients{Stale: usesStaleReads(ctx), Owner: owner, Limit: limit, After: after, Total: len(matches), Previous: previous, Next: next, Clients: []api.Client{}}
+	for _, c := range page {
+		v.Clients = append(v.Clients, api.Client{Client: c.ID, Owner: c.Owner, Replica: c.Replica, LinkedAt: c.LinkedAt, RenewedAt: c.RenewedAt,
+			TTL: c.TTL, Sessions: c.Sessions, Holds: c.Holds, Waits: c.Waits, InstanceName: names[c.ID], ReplicaName: names[c.Replica]})
 	}
-	v.Previous = previousCursor(preceding, limit)
 	return v, nil
 }
 
@@ -367,7 +378,7 @@ func (h *handler) loadSession(ctx context.Context, r *http.Request) (any, error)
 	if at < 0 {
 		return nil, &httpError{http.StatusNotFound, "Session " + id.String() + " was not found: it has ended or never existed. A session for unreplicated locks (fast/...) is listed only while it holds or waits for one."}
 	}
-	v := sessionPage{OneSession: api.OneSession{Stale: usesStaleReads(ctx), Session: toAPISession(openSessions[at]), Held: []api.Lock{}, Waited: []api.Lock{}}, SuccessMessage: successMessages[q.Get("done")]}
+	v := sessionPage{OneSession: api.OneSession{Stale: usesStaleReads(ctx), Session: toAPISession(openSessions[at], h.instances(ctx).Names), Held: []api.Lock{}, Waited: []api.Lock{}}, SuccessMessage: successMessages[q.Get("done")]}
 	if v.Holds+v.Waits == 0 {
 		return v, nil
 	}

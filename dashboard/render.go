@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/dashboard/api"
-	"github.com/quorumlock/quorumlock/sessions"
 )
 
 //go:embed templates
@@ -54,25 +53,17 @@ func hashStaticFiles() string {
 }
 
 var templateFuncs = template.FuncMap{
-	"ago":         func(t time.Time) string { return formatDuration(time.Since(t)) },
-	"until":       func(t time.Time) string { return formatDuration(time.Until(t)) },
-	"displayName": displayName,
-	"rfc3339":     func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
-	"dateTime":    func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05.999999999 UTC") },
-	"timeOfDay":   func(t time.Time) string { return t.UTC().Format(time.TimeOnly) },
-	"digits":      digitGroups,
-	"duration":    formatDuration,
-	"plus":        func(a, b int) int { return a + b },
-	"unreachable": func(reachable *bool) bool { return reachable != nil && !*reachable },
-	"process": func(id uint64) string {
-		if id == 0 {
-			return "a process without an id"
-		}
-		if sessions.IsClient(id) {
-			return "client " + formatUint(id)
-		}
-		return "replica " + formatUint(id)
-	},
+	"ago":                   func(t time.Time) string { return formatDuration(time.Since(t)) },
+	"until":                 func(t time.Time) string { return formatDuration(time.Until(t)) },
+	"displayName":           displayName,
+	"rfc3339":               func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
+	"dateTime":              func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05.999999999 UTC") },
+	"timeOfDay":             func(t time.Time) string { return t.UTC().Format(time.TimeOnly) },
+	"digits":                digitGroups,
+	"duration":              formatDuration,
+	"plus":                  func(a, b int) int { return a + b },
+	"unreachable":           func(reachable *bool) bool { return reachable != nil && !*reachable },
+	"process":               processName,
 	"minus":                 func(a, b uint64) uint64 { return a - b },
 	"previousWaitersOffset": func(from int) int { return max(from-maxWaitersShown, 0) },
 	"trimErrorPrefix":       func(cause string) string { return strings.TrimPrefix(cause, "quorumlock: ") },
@@ -133,7 +124,7 @@ type layoutData struct {
 	Site     string // Options.Title
 	Title    string
 	PageName string
-	Replica  uint64 // ID of the serving replica
+	Process  string // name of the serving process
 	JSON     string // URL of the page's JSON form
 	Data     any    // input of the page's own template
 	Now      time.Time
@@ -147,8 +138,9 @@ type layoutData struct {
 func (rs *responder) render(w io.Writer, pg page, data any) error {
 	status := rs.h.node.Status()
 	layout := layoutData{
-		Site: rs.h.opts.Title, Title: pg.title, PageName: rs.pageName, Data: data, Replica: status.ReplicaID, Now: time.Now(), Cluster: healthOf(status),
-		CanAct: rs.h.opts.Authorize != nil, AskUser: rs.h.opts.User == nil,
+		Site: rs.h.opts.Title, Title: pg.title, PageName: rs.pageName, Data: data, Now: time.Now(), Cluster: healthOf(status),
+		Process: processName(status.ReplicaID, knownInstances(rs.h.node).Self),
+		CanAct:  rs.h.opts.Authorize != nil, AskUser: rs.h.opts.User == nil,
 	}
 	if pg.template != "error" && pg.template != "live" {
 		layout.JSON = pg.template + ".json"

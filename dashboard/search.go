@@ -18,7 +18,7 @@ import (
 // sortKeys maps each sort order of the locks page, other than by name, to its key function. Smaller keys sort first.
 var sortKeys = map[string]func(*quorumlock.LockInfo) int64{
 	"wait": func(l *quorumlock.LockInfo) int64 {
-		if len(l.Waiters) == 0 {
+		if !isContended(l) {
 			return math.MaxInt64
 		}
 		return waitingSince(l).UnixMilli()

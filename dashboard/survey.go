@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
@@ -102,7 +104,7 @@ func (s *survey) add(info *quorumlock.LockInfo) {
 	case isElection(info):
 		s.elections.add(info)
 		s.electionCount++
-	case len(info.Waiters) > 0:
+	case isContended(info):
 		s.longest.add(info)
 		for _, w := range info.Waiters {
 			s.waits[w.Session.String()]++
@@ -153,6 +155,13 @@ func isElection(info *quorumlock.LockInfo) bool {
 	return slices.ContainsFunc(info.Holders, func(h quorumlock.Holder) bool { return h.Value != "" }) ||
 		slices.ContainsFunc(info.Waiters, func(w quorumlock.Waiter) bool { return w.Value != "" })
 }
+
+// isStandby reports whether the waiters of a lock only stand by to take over, as those of an election or a job do.
+func isStandby(info *quorumlock.LockInfo) bool {
+	return isElection(info) || strings.HasSuffix(info.Name, cron.LockSuffix)
+}
+
+func isContended(info *quorumlock.LockInfo) bool { return len(info.Waiters) > 0 && !isStandby(info) }
 
 // waitingSince returns the time at which the lock's oldest waiter started to wait.
 func waitingSince(info *quorumlock.LockInfo) (since time.Time) {

@@ -3,8 +3,11 @@ package dashboard
 import (
 	"fmt"
 	"net/http/httptest"
+	"net/url"
+	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -86,4 +89,24 @@ func renderOverview(n *quorumlock.Node, p overviewPage) string {
 	(&responder{h: newHandler(n, Options{}), w: w, r: httptest.NewRequest("GET", "/cluster", nil), pageName: "cluster"}).
 		writePage(200, pages["cluster"], p)
 	return w.Body.String()
+}
+
+func TestStandbysAreNoContention(t *testing.T) {
+	withReplicas(t, 3, func(t *testing.T, nodes []*quorumlock.Node) {
+		take(t, nodes[0], "early", quorumlock.Value("a"))
+		h := newHandler(nodes[0], Options{})
+		time.Sleep(time.Second) // simulated; the history has its snapshot
+		take(t, nodes[0], "late", quorumlock.Value("a"))
+		take(t, nodes[0], "job#singleton")
+		take(t, nodes[0], "work")
+		for _, name := range []string{"early", "late", "job#singleton", "work"} {
+			queue(t, nodes[1], name)
+			require.Equal(t, name == "work", strings.Contains(get(h, "/lock?name="+url.QueryEscape(name)).Body.String(), "contended"), name)
+		}
+		require.Equal(t, []string{"work"}, namesOf(decoded[api.Overview](t, get(h, "/cluster.json")).Contended))
+		require.Equal(t, "work", decoded[api.Locks](t, get(h, "/locks.json?order=wait")).Locks[0].Name)
+		time.Sleep(pollInterval)
+		charts, _, _ := h.history.charts()
+		require.Equal(t, "Contention 33", charts[2].Title+" "+charts[2].Max, "one request has queued for three grants")
+	})
 }

@@ -18,10 +18,10 @@ import (
 
 type clusterPage struct {
 	api.Cluster
-	SuccessMessage string `json:"-"` // confirms the action that was just performed
-	Locks          int    `json:"-"` // number of locks in use in all groups
-	HighestLevel   int    `json:"-"` // highest feature level that any member supports
-	HasGroupStats  bool   `json:"-"` // the node knows more of each group than its leader and term
+	HealthBanner   healthView `json:"-"`
+	SuccessMessage string     `json:"-"` // confirms the action that was just performed
+	Locks          int        `json:"-"` // number of locks in use in all groups
+	HighestLevel   int        `json:"-"` // highest feature level that any member supports
 }
 
 // MultiGroup reports whether the cluster has several Raft groups. The page shows the table of groups only then.
@@ -84,7 +84,7 @@ func toAPIMember(s quorumlock.Status, member quorumlock.Member) api.Member {
 		Self:      member.ID == s.ReplicaID, MaxLevel: member.MaxLevel,
 	}
 	for i, g := range s.Groups {
-		if g.Leader == member.ID {
+		if g.Leader == member.ID && member.ID != 0 {
 			m.Leads = append(m.Leads, i)
 		}
 	}
@@ -112,9 +112,9 @@ func failedAt(err error) time.Time {
 }
 
 // toAPIMemberChanges returns the membership changes, newest first.
-func toAPIMemberChanges(s quorumlock.Status) (all []api.MemberChange) {
+func toAPIMemberChanges(s quorumlock.Status, names map[uint64]string) (all []api.MemberChange) {
 	for _, c := range slices.Backward(s.MemberChanges) {
-		all = append(all, api.MemberChange{At: c.At, Replica: c.Replica, Address: c.Address, Step: string(c.Step)})
+		all = append(all, api.MemberChange{At: c.At, Replica: c.Replica, Address: c.Address, Step: string(c.Step), InstanceName: names[c.Replica]})
 	}
 	return all
 }
@@ -130,7 +130,7 @@ func toAPILock(info quorumlock.LockInfo, firstWaiter, maxWaiters int) api.Lock {
 		Limit: info.Limit, Taken: info.Taken, // a semaphore's permits: in total, and in use
 		DelayedUntil: info.DelayedUntil, // grants are blocked until then, after a holder lost the lock
 		Holders:      make([]api.Holder, 0, len(info.Holders)), Waiters: []api.Waiter{},
-		WaiterCount: len(info.Waiters), WaitingSince: waitingSince(&info), From: min(firstWaiter, len(info.Waiters)),
+		WaiterCount: len(info.Waiters), WaitingSince: waitingSince(&info), From: min(firstWaiter, len(info.Waiters)), Standby: isStandby(&info),
 	}
 	if strings.HasPrefix(info.Name, quorumlock.FastPrefix) {
 		v.Tier = "fast"
@@ -166,10 +166,10 @@ func toAPILock(info quorumlock.LockInfo, firstWaiter, maxWaiters int) api.Lock {
 	return v
 }
 
-func toAPISession(i quorumlock.SessionInfo) api.Session {
+func toAPISession(i quorumlock.SessionInfo, names map[uint64]string) api.Session {
 	return api.Session{
 		ID: i.ID.String(), Owner: i.Owner, Replica: i.Replica, Client: sessions.IsClient(i.Replica), TTL: i.TTL, OpenedAt: i.OpenedAt, RenewedAt: i.RenewedAt,
-		LeaseUntil: i.LeaseUntil, Holds: i.Holds, Waits: i.Waits,
+		LeaseUntil: i.LeaseUntil, Holds: i.Holds, Waits: i.Waits, InstanceName: names[i.Replica],
 	}
 }
 

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -129,8 +130,12 @@ func (t *tool) confirmRemoveLive(ctx context.Context, id string) error {
 		return err
 	}
 	m := c.Members[at]
-	fmt.Fprintf(t.errOut, "Replica %s is alive (%s, %s holds). If you remove it, its process loses its holds, and cannot rejoin under this id.\nRemove it? [y/N] ",
+	warning := fmt.Sprintf("Replica %s is alive (%s, %s holds). If you remove it, its process loses its holds, and cannot rejoin under this id.",
 		id, formatRole(c, m), formatCount(m.Holds))
+	if m.InstanceName != "" {
+		warning = fmt.Sprintf("Replica %s on %s is alive (%s).", id, api.Printable(m.InstanceName), formatRole(c, m))
+	}
+	fmt.Fprint(t.errOut, warning, "\nRemove it? [y/N] ")
 	answer := make(chan string, 1)
 	go func() {
 		line, err := bufio.NewReader(t.in).ReadString('\n')
@@ -219,21 +224,27 @@ func (t *tool) showMembers(ctx context.Context) error {
 	if t.json {
 		return t.printJSON(c.Members)
 	}
+	return firstError(t.printMembers("" /* separator */, c), func() error { return t.warn("" /* prefix */, c.Warnings) })
+}
+
+// printMembers prints the table of instances, or else that of the replicas.
+func (t *tool) printMembers(separator string, c api.Cluster) error {
+	head, members := "REPLICA\tADDRESS\tZONE\tROLE\tLEVEL\tSESSIONS\tHOLDS\tWAITS\tCLIENTS\tERROR", c.Members
+	if len(c.Instances) > 0 {
+		head, members = "INSTANCE\t"+head, c.Instances
+	}
 	var rows []string
-	for _, m := range c.Members {
-		if c.Instance { // the counts of a replica are always 0, which would suggest that its process holds nothing
-			rows = append(rows, formatCells(m.Replica, m.Address, m.Zone, formatRole(c, m), formatLevel(m), "", "", "", formatCount(m.Clients), formatTrouble(m)))
-			continue
+	for _, m := range members {
+		var name []any
+		if len(c.Instances) > 0 {
+			name = []any{m.InstanceName}
+		} else if c.Instance { // an older release counts only for the replica, which holds nothing
+			m.Sessions, m.Holds, m.Waits = nil, nil, nil
 		}
-		rows = append(rows, formatCells(m.Replica, m.Address, m.Zone, formatRole(c, m), formatLevel(m), formatCount(m.Sessions), formatCount(m.Holds), formatCount(m.Waits), formatCount(m.Clients), formatTrouble(m)))
+		rows = append(rows, formatCells(append(name, nonZero(m.Replica), m.Address, m.Zone, formatRole(c, m), formatLevel(m),
+			formatCount(m.Sessions), formatCount(m.Holds), formatCount(m.Waits), formatCount(m.Clients), formatTrouble(m))...))
 	}
-	if err := t.printTable("REPLICA\tADDRESS\tZONE\tROLE\tLEVEL\tSESSIONS\tHOLDS\tWAITS\tCLIENTS\tERROR", rows...); err != nil {
-		return err
-	}
-	if c.Instance {
-		fmt.Fprintln(t.errOut, "Instances hold their locks as clients: quorumlock clients shows their sessions, holds and waits.")
-	}
-	return t.warn("" /* prefix */, c.Warnings)
+	return t.printTable(separator+head, rows...)
 }
 
 // formatTrouble returns a member's error with its age, since a failed connection is remembered for a while.
@@ -254,6 +265,8 @@ func formatRole(c api.Cluster, m api.Member) string {
 	switch {
 	case m.Reachable != nil && !*m.Reachable:
 		return "unreachable"
+	case m.Replica == 0:
+		return "client"
 	case len(m.Leads) > 0 && len(c.Groups) > 1:
 		return "leader of " + strings.Trim(fmt.Sprint(m.Leads), "[]")
 	case len(m.Leads) > 0:
@@ -268,12 +281,7 @@ func formatRole(c api.Cluster, m api.Member) string {
 
 // formatLevel returns the highest feature level (version of the cluster's feature set) that a member supports. During
 // an upgrade it shows which members still run the old release.
-func formatLevel(m api.Member) string {
-	if m.MaxLevel == 0 {
-		return "unknown"
-	}
-	return fmt.Sprint(m.MaxLevel)
-}
+func formatLevel(m api.Member) string { return cmp.Or(nonZero(uint64(m.MaxLevel)), "unknown") }
 
 func formatCount(n *int) string {
 	if n == nil {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -46,15 +48,12 @@ func TestEveryInstanceServesTheDashboard(t *testing.T) {
 				require.Zero(t, code, "%v: %s", c.command, errs)
 				require.Contains(t, out, c.says, c.command)
 			}
-			_, members, note := tried(t, "members", "-url", url)
-			require.NotRegexp(t, `\d+ +0 +0 +0 `, members, "a replica holds nothing, but its instance may")
-			require.Contains(t, note, "quorumlock clients shows")
 			<-hold.Done()
 			require.ErrorIs(t, hold.Err(), quorumlock.ErrRevoked)
 			code, _, errs := tried(t, "backup", "-url", url, filepath.Join(t.TempDir(), "backup"))
 			require.Zero(t, code, errs)
 
-			for page, says := range map[string]string{"": "Last token", "cluster": "instances hold their locks as", "sessions": "the holder", "locks": "Locks"} {
+			for page, says := range map[string]string{"": "Last token", "cluster": "this instance", "sessions": "the holder", "locks": "Locks"} {
 				response, err := s.Client().Get(url + page)
 				require.NoError(t, err)
 				body, err := io.ReadAll(response.Body)
@@ -65,6 +64,43 @@ func TestEveryInstanceServesTheDashboard(t *testing.T) {
 			}
 		}
 	})
+}
+
+func hostIsOwner(o *quorumlock.Options) { o.Host = "pod-" + o.Owner }
+
+func TestInstancesAppearByHostName(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		cluster := testcluster.New(t, testcluster.Discover(2))
+		cluster.Configure = hostIsOwner
+		voter := cluster.Up().Voters()[0]
+		other := cluster.Except(voter)[0]
+		other.Hold("mailer", quorumlock.Value("here"))
+		voter.Hold("invoice")
+		voter.Hold("report")
+		ctx := soon(t)
+		go func() { _, _ = voter.Acquire(ctx, "mailer", quorumlock.Value("there")) }()
+		url := serve(t, other.Node).URL
+		time.Sleep(5 * time.Second) // simulated
+		names := strings.NewReplacer("VOTER", "pod-"+voter.Name, "OTHER", "pod-"+other.Name)
+		for command, patterns := range map[string][]string{
+			"status":      {`OTHER +ok +VOTER `, `only 1 of 2 instances votes`, `\nVOTER .* leader `},
+			"members":     {`\nVOTER .* leader +\d+ +1 +2 +1 `, `\nOTHER .* non-voter +\d+ +1 +1 +0 `},
+			"lock mailer": {`mailer is held, 1 waiting`, `holds .* instance OTHER`, `waits 1 .* instance VOTER`},
+			"sessions":    {`instance OTHER`, `instance VOTER`},
+			"clients":     {`OTHER +VOTER`},
+		} {
+			code, out, errs := tried(t, slices.Insert(strings.Fields(command), 1, "-url", url)...)
+			require.Zero(t, code, errs)
+			for _, pattern := range patterns {
+				require.Regexp(t, names.Replace(pattern), out)
+			}
+		}
+	})
+}
+
+func TestStatusOmitsWhatAProcessDoesNotKnow(t *testing.T) {
+	require.Equal(t, "-\t-\t-\t-\t-", formatGroup(api.Group{Token: "0"}))
+	require.Equal(t, "1\t20\t30\t0\t4", formatGroup(api.Group{Leader: 1, Term: 20, Applied: 30, Token: "4"}))
 }
 
 func TestRunKeepsItsLeaseWithinTheGracePeriodOfInstances(t *testing.T) {

@@ -44,12 +44,13 @@ func formatClaimant(j api.Job) string {
 		return "earlier cluster"
 	case j.Departed:
 		return "departed process"
+	case j.InstanceName != "":
 	case j.Owner != "":
 		return "client " + j.Owner
 	case j.Address != "":
 		return "replica " + j.Address
 	}
-	return processName(j.Replica, j.Client)
+	return processName(j.Replica, j.Client, j.InstanceName)
 }
 
 func jobNote(j api.Job) string {

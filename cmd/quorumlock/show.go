@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
@@ -96,7 +97,7 @@ func (t *tool) sessions() func(context.Context, []string) error {
 	return listCommand(t, "sessions.json", "owner", "OWNER\tSESSION\tPROCESS\tOPEN FOR\tTTL\tHOLDS\tWAITS",
 		func(p api.Sessions) ([]api.Session, string) { return p.Sessions, p.Next },
 		func(s api.Session) string {
-			return formatCells(s.Owner, s.ID, processName(s.Replica, s.Client), ongoingAge(s.OpenedAt, s.Stale), s.TTL, s.Holds, s.Waits)
+			return formatCells(s.Owner, s.ID, processName(s.Replica, s.Client, s.InstanceName), ongoingAge(s.OpenedAt, s.Stale), s.TTL, s.Holds, s.Waits)
 		})
 }
 
@@ -104,12 +105,8 @@ func (t *tool) clients() func(context.Context, []string) error {
 	return listCommand(t, "clients.json", "owner", "OWNER\tCLIENT\tREPLICA\tCONNECTED FOR\tRENEWED\tSESSIONS\tHOLDS\tWAITS",
 		func(p api.Clients) ([]api.Client, string) { return p.Clients, p.Next },
 		func(c api.Client) string {
-			clientID, replica := c.Client, "" // replica is the one that the client is connected to
-			if c.Replica != 0 {
-				replica = fmt.Sprint(c.Replica)
-			}
-			connectedFor := ongoingAge(c.LinkedAt, c.Stale)
-			return formatCells(c.Owner, clientID, replica, connectedFor, formatAge(c.RenewedAt), c.Sessions, c.Holds, c.Waits)
+			return formatCells(c.Owner, nameOrID(c.InstanceName, c.Client), nameOrID(c.ReplicaName, c.Replica), ongoingAge(c.LinkedAt, c.Stale),
+				formatAge(c.RenewedAt), c.Sessions, c.Holds, c.Waits)
 		})
 }
 
@@ -123,7 +120,7 @@ func lockState(l api.Lock) string {
 		return "delayed" // a holder lost the lock, and its lock delay blocks new grants
 	case len(l.Holders) == 0:
 		return "free"
-	case l.WaiterCount > 0:
+	case l.WaiterCount > 0 && !l.Standby:
 		return "contended"
 	}
 	return "held"
@@ -167,10 +164,10 @@ func (t *tool) lock() func(context.Context, []string) error {
 		}
 		var rows []string
 		for _, h := range l.Holders {
-			rows = append(rows, formatCells(holds, h.Owner, h.Session, processName(h.Replica, h.Client), h.Mode, h.Token, ongoingAge(h.AcquiredAt, l.Stale)))
+			rows = append(rows, formatCells(holds, h.Owner, h.Session, processName(h.Replica, h.Client, h.InstanceName), h.Mode, h.Token, ongoingAge(h.AcquiredAt, l.Stale)))
 		}
 		for _, w := range l.Waiters {
-			rows = append(rows, formatCells(fmt.Sprintf("%s %d", waits, w.Ahead+1), w.Owner, w.Session, processName(w.Replica, w.Client), w.Mode, "", ongoingAge(w.Since, l.Stale)))
+			rows = append(rows, formatCells(fmt.Sprintf("%s %d", waits, w.Ahead+1), w.Owner, w.Session, processName(w.Replica, w.Client, w.InstanceName), w.Mode, "", ongoingAge(w.Since, l.Stale)))
 		}
 		tier := ""
 		if l.Tier == "fast" {
@@ -186,12 +183,21 @@ func (t *tool) lock() func(context.Context, []string) error {
 
 // processName names the replica or client (a process without a replica) that owns a session or a hold. For these, the
 // API reports the ID of either kind in a field named Replica, next to a boolean named Client.
-func processName(id uint64, isClient bool) string {
+func processName(id uint64, isClient bool, instance string) string {
+	if instance != "" {
+		return "instance " + instance
+	}
 	if isClient {
 		return fmt.Sprintf("client %d", id)
 	}
 	return fmt.Sprintf("replica %d", id)
 }
+
+// nameOrID returns the name of an instance, or else the ID of a replica or client, unless that is 0.
+func nameOrID(instance string, id uint64) string { return cmp.Or(instance, nonZero(id)) }
+
+// nonZero formats a number that is 0 if it is unknown.
+func nonZero(n uint64) string { return strings.TrimPrefix(fmt.Sprint(n), "0") }
 
 // busiest implements "quorumlock busiest", which lists the most requested lock names. Each replica counts only its own
 // requests, so the command queries all of them.
@@ -203,7 +209,7 @@ func (t *tool) busiest() func(context.Context, []string) error {
 		}
 		type name struct {
 			api.BusyName
-			replica uint64
+			replica string
 		}
 		all, names := []api.Busiest{}, []name{}
 		var errs error
@@ -215,7 +221,7 @@ func (t *tool) busiest() func(context.Context, []string) error {
 			}
 			all = append(all, b)
 			for _, n := range b.Names {
-				names = append(names, name{n, b.Replica})
+				names = append(names, name{n, nameOrID(b.InstanceName, b.Replica)})
 			}
 		}
 		if errs != nil && len(all) > 0 {

@@ -76,43 +76,66 @@ func lacksID(c *api.Cluster) bool { return c.Replica == 0 && len(c.Members) == 0
 
 func (t *tool) showStatus(all []replicaStatus) error {
 	var rows, groups []string
+	var best api.Cluster // the response from which the tables of the whole cluster come
 	for _, s := range all {
 		if s.Cluster == nil {
 			rows = append(rows, formatCells(s.URL, "", "no answer"))
 			continue
 		}
-		if lacksID(s.Cluster) {
-			rows = append(rows, formatCells(s.URL, "no id", s.Health))
-			continue
+		if viewRank(s.Cluster) > viewRank(&best) {
+			best = *s.Cluster
 		}
-		rows = append(rows, formatCells(append([]any{s.URL, s.Replica, s.Health}, singleGroupCells(s.Groups)...)...))
-		for i, g := range s.Groups {
-			if len(s.Groups) > 1 {
-				groups = append(groups, formatCells(s.URL, i, formatQuorum(g), g.Leader, g.Term, g.Applied, g.Locks, g.Token))
+		row := formatCells(s.URL, cmp.Or(nameOrID(s.InstanceName, s.Replica), "no id"), s.Health)
+		switch {
+		case lacksID(s.Cluster):
+		case len(s.Groups) == 1:
+			row += "\t" + formatGroup(s.Groups[0])
+		default:
+			row += strings.Repeat("\tbelow", 5)
+			for i, g := range s.Groups {
+				groups = append(groups, formatCells(s.URL, i, formatQuorum(g))+"\t"+formatGroup(g))
 			}
 		}
+		rows = append(rows, row)
 	}
-	err := t.printTable("URL\tREPLICA\tHEALTH\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", rows...)
-	if err == nil {
-		err = firstError(t.warn("different clusters: ", otherClusterWarnings(all)), func() error { return t.printWarnings(all) })
+	process := "REPLICA"
+	if best.InstanceName != "" {
+		process = "INSTANCE"
 	}
-	if err == nil {
-		err = t.printNextSteps(all)
+	err := cmp.Or(t.printTable("URL\t"+process+"\tHEALTH\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", rows...),
+		t.warn("different clusters: ", otherClusterWarnings(all)), t.warn("" /* prefix */, statusWarnings(all)), t.printNextSteps(all))
+	if err == nil && best.Voters == 1 && len(best.Instances) > 1 {
+		_, err = fmt.Fprintf(t.out, "note: only 1 of %d instances votes, so its crash interrupts all locks. It takes 3 running instances to tolerate one\n", len(best.Instances))
+	}
+	if err == nil && len(best.Instances) > 0 {
+		err = t.printMembers("\n", best)
 	}
 	if err == nil && len(groups) > 0 {
 		err = t.printTable("\nURL\tGROUP\tQUORUM\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", groups...)
 	}
-	return firstError(err, func() error { return t.printSlots(all) })
+	if err == nil && len(best.Slots) > 0 {
+		err = t.printSlots(best.Slots)
+	}
+	return err
 }
 
-// singleGroupCells returns the table cells for a cluster's only Raft group, the last of which is the latest fencing
-// token that the group granted. With several groups it returns placeholders, and a second table shows each group.
-func singleGroupCells(groups []api.Group) []any {
-	if len(groups) != 1 {
-		return []any{"below", "below", "below", "below", "below"}
+// viewRank is the higher the more a response tells of the whole cluster.
+func viewRank(c *api.Cluster) (rank int) {
+	for _, knows := range []bool{isReadyWithQuorum(c), len(c.Members) > 0, len(c.Instances) > 0, len(c.Slots) > 0} {
+		if knows {
+			rank++
+		}
 	}
-	g := groups[0]
-	return []any{g.Leader, g.Term, g.Applied, g.Locks, g.Token}
+	return rank
+}
+
+// formatGroup returns the cells for a Raft group. It leaves out what the process does not know.
+func formatGroup(g api.Group) string {
+	state := formatCells("", "", "")
+	if g.Applied != 0 {
+		state = formatCells(g.Applied, g.Locks, g.Token)
+	}
+	return formatCells(nameOrID(g.LeaderName, g.Leader), nonZero(g.Term)) + "\t" + state
 }
 
 // formatQuorum describes a group's quorum in the same words as the dashboard's cluster page.
@@ -123,51 +146,43 @@ func formatQuorum(g api.Group) string {
 	return "lost"
 }
 
-// printWarnings prints the errors, health details and warnings of all replicas. A message that several replicas report
-// is printed once.
-func (t *tool) printWarnings(all []replicaStatus) error {
+// statusWarnings returns the errors, health details and warnings of all replicas. A message that several replicas report
+// appears once.
+func statusWarnings(all []replicaStatus) (lines []string) {
 	var order []string
-	text, reportedBy := make(map[string]string), make(map[string]string)
-	add := func(key, message string, replica uint64) {
-		if reportedBy[key] == "" {
-			order, text[key] = append(order, key), message
-		}
-		reportedBy[key] += fmt.Sprintf(" %d", replica)
-	}
+	kind, text, reportedBy := "replica", make(map[string]string), make(map[string][]string)
 	for _, s := range all {
 		if s.Cluster == nil {
-			if err := t.warn("no answer: ", []string{s.Error}); err != nil {
-				return err
-			}
+			lines = append(lines, "no answer: "+s.Error)
 			continue
 		}
-		if lacksID(s.Cluster) {
-			if err := t.warn(s.URL+": ", append([]string{s.Detail}, s.Warnings...)); err != nil {
-				return err
+		if s.InstanceName != "" {
+			kind = "instance"
+		}
+		for i, message := range append([]string{s.Detail}, s.Warnings...) {
+			key, name := message, nameOrID(s.InstanceName, s.Replica)
+			if i == 0 && (s.Health == "degraded" || s.Health == "critical") {
+				key = s.Health // replicas describe the same problem, but sampled at different times
 			}
-			continue
-		}
-		key := s.Detail
-		if s.Health == "degraded" || s.Health == "critical" {
-			key = s.Health // replicas describe the same problem, but sampled at different times
-		}
-		if s.Detail != "" {
-			add(key, s.Detail, s.Replica)
-		}
-		for _, w := range s.Warnings {
-			add(w, w, s.Replica)
+			switch {
+			case message == "":
+			case name == "":
+				lines = append(lines, s.URL+": "+message)
+			case reportedBy[key] == nil:
+				order, text[key], reportedBy[key] = append(order, key), message, []string{name}
+			default:
+				reportedBy[key] = append(reportedBy[key], name)
+			}
 		}
 	}
 	for _, key := range order {
-		label := "replica"
-		if strings.Count(reportedBy[key], " ") > 1 {
-			label = "replicas"
+		label := kind
+		if len(reportedBy[key]) > 1 {
+			label += "s"
 		}
-		if err := t.warn(label+reportedBy[key]+": ", []string{text[key]}); err != nil {
-			return err
-		}
+		lines = append(lines, fmt.Sprintf("%s %s: %s", label, strings.Join(reportedBy[key], " "), text[key]))
 	}
-	return nil
+	return lines
 }
 
 // printNextSteps prints each distinct next step once, with a replica that advises it unless all do.
@@ -205,23 +220,15 @@ func (t *tool) warn(prefix string, warnings []string) error {
 	return nil
 }
 
-// printSlots prints the slots of the fast tier. That tier consists of the unreplicated locks, whose names begin with
-// "fast/", and a slot is one partition of those names. All replicas report the same slots, so printSlots uses the first
-// that reports any.
-func (t *tool) printSlots(all []replicaStatus) error {
-	for _, s := range all {
-		if s.Cluster == nil || len(s.Slots) == 0 {
-			continue
+// printSlots prints the slots of the fast tier.
+func (t *tool) printSlots(slots []api.Slot) error {
+	var rows []string
+	for _, slot := range slots {
+		counts := []any{slot.Names, slot.Holds, slot.Waits}
+		if slot.Error != "" {
+			counts = []any{"unknown", "unknown", "unknown"}
 		}
-		var rows []string
-		for _, slot := range s.Slots {
-			counts := []any{slot.Names, slot.Holds, slot.Waits}
-			if slot.Error != "" {
-				counts = []any{"unknown", "unknown", "unknown"}
-			}
-			rows = append(rows, formatCells(append([]any{slot.Slot, slot.Owner, formatAge(slot.Since)}, counts...)...))
-		}
-		return t.printTable("\nFAST-TIER SLOT\tOWNER\tOWNED FOR\tLOCKS\tHOLDS\tWAITS", rows...)
+		rows = append(rows, formatCells(append([]any{slot.Slot, nameOrID(slot.InstanceName, slot.Owner), formatAge(slot.Since)}, counts...)...))
 	}
-	return nil
+	return t.printTable("\nFAST-TIER SLOT\tOWNER\tOWNED FOR\tLOCKS\tHOLDS\tWAITS", rows...)
 }

@@ -11,29 +11,31 @@ const BackupType = "application/vnd.quorumlock.backup"
 
 // A Cluster is cluster.json: the cluster as one replica sees it.
 type Cluster struct {
-	Health    string    `json:"health"`               // ok, starting, degraded, critical, no majority, failed
-	Detail    string    `json:"detail,omitempty"`     // the reason in one sentence
-	NextStep  string    `json:"nextStep,omitempty"`   // what the operator should do; absent if the health is ok or starting
-	Since     time.Time `json:"healthSince,omitzero"` // since when the health has been at this level or worse; absent if unknown
-	Voters    int       `json:"voters"`               // number of voting replicas
-	Reachable int       `json:"reachable"`            // number of reachable voters
-	Spare     int       `json:"spare"`                // number of further voters that can fail before quorum is lost
-	Replica   uint64    `json:"replica"`              // ID of the serving replica; 0 while a new replica with an empty data directory waits for its ID
-	Epoch     uint64    `json:"epoch"`                // number of this incarnation of the replica's process
-	Ready     bool      `json:"ready"`                // whether the replica can serve locks
-	Sessions  int       `json:"sessions"`             // sessions of this process
-	Holds     int       `json:"holds"`                // locks that this process holds
-	Waits     int       `json:"waits"`                // waiting requests of this process
-	Level     int       `json:"level"`                // the cluster's active feature level, which determines the features that replicas may use
-	MaxLevel  int       `json:"maxLevel"`             // the highest feature level that this replica supports
-	Warnings  []string  `json:"warnings,omitempty"`   // conditions that need attention, such as a singleton that fails in this process
-	Groups    []Group   `json:"groups"`               // the Raft groups, indexed from 0
-	Slots     []Slot    `json:"slots,omitempty"`      // the partitions of the fast tier (unreplicated locks) that have an owner
-	Members   []Member  `json:"members"`              // without a quorum, only the voters that this replica knows
-	Clients   int       `json:"clients"`              // number of clients: processes without a replica
-	Client    bool      `json:"client,omitempty"`     // whether this process hosts no voter; unless it is an instance, it knows only the leader and the term of each group
-	Instance  bool      `json:"instance,omitempty"`   // whether this process uses Options.Discover; the locks of instances belong to clients, not to members
-	Link      uint64    `json:"link,omitempty"`       // on a client, the ID of the replica that it is connected to
+	Health       string    `json:"health"`                 // ok, starting, degraded, critical, no majority, failed
+	Detail       string    `json:"detail,omitempty"`       // the reason in one sentence
+	NextStep     string    `json:"nextStep,omitempty"`     // what the operator should do; absent if nothing is needed
+	Since        time.Time `json:"healthSince,omitzero"`   // since when the health has been at this level or worse; absent if unknown
+	Voters       int       `json:"voters"`                 // number of voting replicas
+	Reachable    int       `json:"reachable"`              // number of reachable voters
+	Spare        int       `json:"spare"`                  // number of further voters that can fail before quorum is lost
+	Replica      uint64    `json:"replica"`                // ID of the serving replica; 0 while a new replica with an empty data directory waits for its ID
+	Epoch        uint64    `json:"epoch"`                  // number of this incarnation of the replica's process
+	Ready        bool      `json:"ready"`                  // whether the replica can serve locks
+	Sessions     int       `json:"sessions"`               // sessions of this process
+	Holds        int       `json:"holds"`                  // locks that this process holds
+	Waits        int       `json:"waits"`                  // waiting requests of this process
+	Level        int       `json:"level"`                  // the cluster's active feature level, which determines the features that replicas may use; may be too low unless ready
+	MaxLevel     int       `json:"maxLevel"`               // the highest feature level that this replica supports
+	Warnings     []string  `json:"warnings,omitempty"`     // conditions that need attention, such as a singleton that fails in this process
+	Groups       []Group   `json:"groups"`                 // the Raft groups, indexed from 0
+	Slots        []Slot    `json:"slots,omitempty"`        // the partitions of the fast tier (unreplicated locks) that have an owner
+	Members      []Member  `json:"members"`                // without a quorum, only the voters that this replica knows
+	Clients      int       `json:"clients"`                // number of clients: processes without a replica
+	Client       bool      `json:"client,omitempty"`       // whether this process hosts no voter; unless it is an instance, it knows only the leader and the term of each group
+	Instance     bool      `json:"instance,omitempty"`     // whether this process uses Options.Discover; the locks of instances belong to clients, not to members
+	Link         uint64    `json:"link,omitempty"`         // on a client, the ID of the replica that it is connected to
+	InstanceName string    `json:"instanceName,omitempty"` // of this process, as in Member
+	Instances    []Member  `json:"instances,omitempty"`    // with Options.Discover, all instances by name; "replica" is 0 for one that hosts none
 
 	// The last 32 membership changes that this replica has seen since it started, newest first. Only a replica with
 	// Options.Peers or Options.Discover records them.
@@ -57,44 +59,48 @@ type Cluster struct {
 
 // A Group is one Raft group, as one replica sees it.
 type Group struct {
-	Leader   uint64 `json:"leader"`
-	Term     uint64 `json:"term"`
-	Applied  uint64 `json:"applied"`
-	Locks    int    `json:"locks"`
-	Token    string `json:"token"`    // the last fencing token that the group granted
-	Majority bool   `json:"majority"` // whether a quorum responded
+	Leader     uint64 `json:"leader"`
+	Term       uint64 `json:"term"`
+	Applied    uint64 `json:"applied"`
+	Locks      int    `json:"locks"`
+	Token      string `json:"token"`                // the last fencing token that the group granted
+	Majority   bool   `json:"majority"`             // whether a quorum responded
+	LeaderName string `json:"leaderName,omitempty"` // name of the instance that hosts the leader
 }
 
 // A Slot is a partition of the fast tier: the locks whose names begin with "fast/". One replica, the slot owner, grants
 // the slot's locks from its memory, without Raft.
 type Slot struct {
-	Slot  int       `json:"slot"`
-	Owner uint64    `json:"owner"` // ID of the owning replica
-	Since time.Time `json:"since"` // when the owner took the slot
-	Names int       `json:"names"` // number of locks in use, as reported by the owner
-	Holds int       `json:"holds"`
-	Waits int       `json:"waits"`
-	Error string    `json:"error,omitempty"` // why the owner's counts are missing
+	Slot         int       `json:"slot"`
+	Owner        uint64    `json:"owner"` // ID of the owning replica
+	Since        time.Time `json:"since"` // when the owner took the slot
+	Names        int       `json:"names"` // number of locks in use, as reported by the owner
+	Holds        int       `json:"holds"`
+	Waits        int       `json:"waits"`
+	Error        string    `json:"error,omitempty"`        // why the owner's counts are missing
+	InstanceName string    `json:"instanceName,omitempty"` // of the owner, as in Member
 }
 
-// A Member is a replica of the cluster.
+// A Member is a replica of the cluster, or an instance.
 type Member struct {
-	Replica     uint64    `json:"replica"`
-	Address     string    `json:"address"`
-	Zone        string    `json:"zone,omitempty"`       // absent if unset, or without a quorum
-	Voting      bool      `json:"voting"`               // whether the replica counts toward the quorum
-	NonVoting   bool      `json:"nonVoting,omitempty"`  // whether the replica is configured never to vote; a new replica that is catching up has neither flag
-	Leads       []int     `json:"leads,omitempty"`      // indexes of the groups that the replica leads
-	MaxLevel    int       `json:"maxLevel,omitempty"`   // the highest feature level that the replica supports; absent if unknown
-	Self        bool      `json:"self"`                 // whether this is the serving replica
-	Reachable   *bool     `json:"reachable,omitempty"`  // absent for a replica without a vote, whose state is unknown
-	LastContact time.Time `json:"lastContact,omitzero"` // when the serving replica or the leader last heard from this member
-	Trouble     string    `json:"trouble,omitempty"`    // why a connection to the replica failed within the last minute
-	TroubleAt   time.Time `json:"troubleAt,omitzero"`   // when that connection failed; absent if the trouble is a present condition
-	Sessions    *int      `json:"sessions,omitempty"`   // absent without a quorum
-	Holds       *int      `json:"holds,omitempty"`
-	Waits       *int      `json:"waits,omitempty"`
-	Clients     *int      `json:"clients,omitempty"` // number of clients connected to the replica
+	Replica      uint64    `json:"replica"`
+	Address      string    `json:"address"`
+	Zone         string    `json:"zone,omitempty"`       // absent if unset, or without a quorum
+	Voting       bool      `json:"voting"`               // whether the replica counts toward the quorum
+	NonVoting    bool      `json:"nonVoting,omitempty"`  // whether the replica is configured never to vote; a new replica that is catching up has neither flag
+	Leads        []int     `json:"leads,omitempty"`      // indexes of the groups that the replica leads
+	MaxLevel     int       `json:"maxLevel,omitempty"`   // the highest feature level that the replica supports; absent if unknown
+	Self         bool      `json:"self"`                 // whether this is the serving replica
+	Reachable    *bool     `json:"reachable,omitempty"`  // absent if unknown, as for a member without a vote
+	LastContact  time.Time `json:"lastContact,omitzero"` // when the serving replica or the leader last heard from this member
+	Trouble      string    `json:"trouble,omitempty"`    // why a connection to the replica failed within the last minute
+	TroubleAt    time.Time `json:"troubleAt,omitzero"`   // when that connection failed; absent if the trouble is a present condition
+	Sessions     *int      `json:"sessions,omitempty"`   // absent without a quorum
+	Holds        *int      `json:"holds,omitempty"`
+	Waits        *int      `json:"waits,omitempty"`
+	Clients      *int      `json:"clients,omitempty"`      // number of clients connected to the replica
+	InstanceName string    `json:"instanceName,omitempty"` // with Options.Discover, its host; host@address if several share that, and the address if it is unknown
+	Client       uint64    `json:"client,omitempty"`       // in "instances", the ID of the client that has the instance's sessions, holds and waits
 
 	// Deprecated: Use NonVoting.
 	NoVote bool `json:"noVote,omitempty"`
@@ -104,10 +110,11 @@ type Member struct {
 
 // A MemberChange is a membership change, automatic or manual.
 type MemberChange struct {
-	At      time.Time `json:"at"` // when this replica observed the change
-	Replica uint64    `json:"replica"`
-	Address string    `json:"address"`
-	Step    string    `json:"step"` // the kind of change: "added", "removed", or "has vote" for a promotion to voter
+	At           time.Time `json:"at"` // when this replica observed the change
+	Replica      uint64    `json:"replica"`
+	Address      string    `json:"address"`
+	Step         string    `json:"step"`                   // the kind of change: "added", "removed", or "has vote" for a promotion to voter
+	InstanceName string    `json:"instanceName,omitempty"` // as in Member
 }
 
 // Done is the response to an action (an administrative POST request). Despite the name, it is also the response to an
@@ -152,6 +159,7 @@ type Lock struct {
 	WaitingSince time.Time `json:"waitingSince,omitzero"` // when the oldest waiter started to wait
 	From         int       `json:"from,omitempty"`        // number of waiters ahead of those listed
 	NextFrom     int       `json:"nextFrom,omitempty"`    // the "from" parameter for the next page of waiters, if any
+	Standby      bool      `json:"standby,omitempty"`     // the lock is that of an election or a job, so its waiters are no contention
 
 	// Only in lock.json: the lock's recent changes that this replica has recorded, newest first, and the time since
 	// which that list is complete.
@@ -172,28 +180,30 @@ type Holder struct {
 	Slots        []int     `json:"slots,omitempty"` // permit indexes of a counted lock; unrelated to the slots of the fast tier
 	Names        []string  `json:"names,omitempty"` // if several locks were acquired together, the names of all of them
 	AcquiredAt   time.Time `json:"acquiredAt,omitzero"`
-	LeaseUntil   time.Time `json:"leaseUntil,omitzero"` // when the session may expire without a renewal
-	HeldUntil    time.Time `json:"heldUntil,omitzero"`  // end of the maximum hold time (MaxHold): the lock is freed then, even if not released
-	KeptUntil    time.Time `json:"keptUntil,omitzero"`  // end of the minimum hold time (MinHold): the lock is not freed earlier, even if released
-	Released     bool      `json:"released,omitempty"`  // the holder has released the lock, but MinHold retains it
-	Lingers      bool      `json:"lingers,omitempty"`   // the process may keep the lock cached while idle, and releases it when another caller requests it
-	SessionWaits int       `json:"sessionWaits"`        // number of requests that the session has waiting for other locks; set only in lock.json
+	LeaseUntil   time.Time `json:"leaseUntil,omitzero"`    // when the session may expire without a renewal
+	HeldUntil    time.Time `json:"heldUntil,omitzero"`     // end of the maximum hold time (MaxHold): the lock is freed then, even if not released
+	KeptUntil    time.Time `json:"keptUntil,omitzero"`     // end of the minimum hold time (MinHold): the lock is not freed earlier, even if released
+	Released     bool      `json:"released,omitempty"`     // the holder has released the lock, but MinHold retains it
+	Lingers      bool      `json:"lingers,omitempty"`      // the process may keep the lock cached while idle, and releases it when another caller requests it
+	SessionWaits int       `json:"sessionWaits"`           // number of requests that the session has waiting for other locks; set only in lock.json
+	InstanceName string    `json:"instanceName,omitempty"` // as in Member; set only in lock.json
 }
 
 // A Waiter waits for a lock.
 type Waiter struct {
-	Session   string    `json:"session"`
-	Owner     string    `json:"owner"`
-	Replica   uint64    `json:"replica"`          // the ID of the replica, or of the client if Client is set
-	Client    bool      `json:"client,omitempty"` // whether the process is a client, without a replica
-	Hold      uint64    `json:"hold"`             // ID of this waiter's own lock request, unique within Session
-	Mode      string    `json:"mode"`
-	Permits   int       `json:"permits,omitempty"` // permits requested of a counted lock
-	Value     string    `json:"value,omitempty"`   // the value that the waiter publishes
-	Names     []string  `json:"names,omitempty"`   // if several locks are requested together, the names of all of them
-	Since     time.Time `json:"since,omitzero"`
-	Ahead     int       `json:"ahead"`     // number of waiters ahead in the queue
-	BlockedBy []string  `json:"blockedBy"` // the sessions that hold the lock
+	Session      string    `json:"session"`
+	Owner        string    `json:"owner"`
+	Replica      uint64    `json:"replica"`          // the ID of the replica, or of the client if Client is set
+	Client       bool      `json:"client,omitempty"` // whether the process is a client, without a replica
+	Hold         uint64    `json:"hold"`             // ID of this waiter's own lock request, unique within Session
+	Mode         string    `json:"mode"`
+	Permits      int       `json:"permits,omitempty"` // permits requested of a counted lock
+	Value        string    `json:"value,omitempty"`   // the value that the waiter publishes
+	Names        []string  `json:"names,omitempty"`   // if several locks are requested together, the names of all of them
+	Since        time.Time `json:"since,omitzero"`
+	Ahead        int       `json:"ahead"`                  // number of waiters ahead in the queue
+	BlockedBy    []string  `json:"blockedBy"`              // the sessions that hold the lock
+	InstanceName string    `json:"instanceName,omitempty"` // as in Member; set only in lock.json
 }
 
 // Sessions are sessions.json: a page of the live sessions.
@@ -210,17 +220,18 @@ type Sessions struct {
 
 // A Session is a live session: the lease under which a process holds and waits for locks.
 type Session struct {
-	Stale      bool          `json:"stale,omitempty"` // there is no quorum, so the session may have ended
-	ID         string        `json:"id"`
-	Owner      string        `json:"owner"`
-	Replica    uint64        `json:"replica"`          // the ID of the replica, or of the client if Client is set
-	Client     bool          `json:"client,omitempty"` // whether the process is a client, without a replica
-	TTL        time.Duration `json:"ttlNanoseconds"`
-	OpenedAt   time.Time     `json:"openedAt,omitzero"`
-	RenewedAt  time.Time     `json:"renewedAt,omitzero"`
-	LeaseUntil time.Time     `json:"leaseUntil,omitzero"`
-	Holds      int           `json:"holds"`
-	Waits      int           `json:"waits"`
+	Stale        bool          `json:"stale,omitempty"` // there is no quorum, so the session may have ended
+	ID           string        `json:"id"`
+	Owner        string        `json:"owner"`
+	Replica      uint64        `json:"replica"`          // the ID of the replica, or of the client if Client is set
+	Client       bool          `json:"client,omitempty"` // whether the process is a client, without a replica
+	TTL          time.Duration `json:"ttlNanoseconds"`
+	OpenedAt     time.Time     `json:"openedAt,omitzero"`
+	RenewedAt    time.Time     `json:"renewedAt,omitzero"`
+	LeaseUntil   time.Time     `json:"leaseUntil,omitzero"`
+	Holds        int           `json:"holds"`
+	Waits        int           `json:"waits"`
+	InstanceName string        `json:"instanceName,omitempty"` // as in Member
 }
 
 // Clients are clients.json: a page of the processes without a replica.
@@ -237,16 +248,18 @@ type Clients struct {
 
 // A Client is a process without a replica. It locks through a connection to a replica.
 type Client struct {
-	Stale     bool          `json:"stale,omitempty"`   // there is no quorum, so the client may be gone
-	Client    uint64        `json:"client"`            // the client ID
-	Owner     string        `json:"owner"`             // owner of the client's first session; empty if it has none
-	Replica   uint64        `json:"replica,omitempty"` // the replica that the client is connected to; absent if unknown
-	LinkedAt  time.Time     `json:"linkedAt,omitzero"` // when the client connected to that replica
-	RenewedAt time.Time     `json:"renewedAt,omitzero"`
-	TTL       time.Duration `json:"ttlNanoseconds"`
-	Sessions  int           `json:"sessions"`
-	Holds     int           `json:"holds"`
-	Waits     int           `json:"waits"`
+	Stale        bool          `json:"stale,omitempty"`   // there is no quorum, so the client may be gone
+	Client       uint64        `json:"client"`            // the client ID
+	Owner        string        `json:"owner"`             // owner of the client's first session; empty if it has none
+	Replica      uint64        `json:"replica,omitempty"` // the replica that the client is connected to; absent if unknown
+	LinkedAt     time.Time     `json:"linkedAt,omitzero"` // when the client connected to that replica
+	RenewedAt    time.Time     `json:"renewedAt,omitzero"`
+	TTL          time.Duration `json:"ttlNanoseconds"`
+	Sessions     int           `json:"sessions"`
+	Holds        int           `json:"holds"`
+	Waits        int           `json:"waits"`
+	InstanceName string        `json:"instanceName,omitempty"` // as in Member
+	ReplicaName  string        `json:"replicaName,omitempty"`  // name of the instance that hosts that replica
 }
 
 // OneSession is session.json: a session with the locks that it holds and waits for.
@@ -273,9 +286,10 @@ type Elections struct {
 
 // Busiest is busiest.json: the names requested most through one replica.
 type Busiest struct {
-	Replica uint64     `json:"replica"`
-	Since   time.Time  `json:"since"` // when counting started
-	Names   []BusyName `json:"names"`
+	Replica      uint64     `json:"replica"`
+	Since        time.Time  `json:"since"` // when counting started
+	Names        []BusyName `json:"names"`
+	InstanceName string     `json:"instanceName,omitempty"` // as in Member
 }
 
 // A BusyName is a lock name with an estimate of its requests. Older requests count for less.
@@ -299,12 +313,13 @@ type Jobs struct {
 // A Job is a scheduled job with its last claimed tick. A tick is the ID of one run, usually its planned time. The first
 // process to claim a tick runs the job.
 type Job struct {
-	Name      string        `json:"name"`
-	Tick      string        `json:"tick"`
-	Replica   uint64        `json:"replica"`                    // the process that claimed the tick
-	Client    bool          `json:"client,omitempty"`           // whether the process is a client, without a replica
-	ClaimedAt time.Time     `json:"claimedAt"`                  // by that process's clock
-	Ahead     time.Duration `json:"aheadNanoseconds,omitempty"` // if the tick is a timestamp in the future, the time until then; the job cannot run meanwhile
+	Name         string        `json:"name"`
+	Tick         string        `json:"tick"`
+	Replica      uint64        `json:"replica"`                    // the process that claimed the tick
+	Client       bool          `json:"client,omitempty"`           // whether the process is a client, without a replica
+	ClaimedAt    time.Time     `json:"claimedAt"`                  // by that process's clock
+	Ahead        time.Duration `json:"aheadNanoseconds,omitempty"` // if the tick is a timestamp in the future, the time until then; the job cannot run meanwhile
+	InstanceName string        `json:"instanceName,omitempty"`     // as in Member
 
 	Planned time.Time `json:"planned,omitzero"`  // the tick as a time, if it looks like one
 	Skipped bool      `json:"skipped,omitempty"` // nobody got the run, because it was planned before this cluster began

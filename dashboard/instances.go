@@ -1,0 +1,48 @@
+package dashboard
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// instances returns the table of instances, which is empty without Options.Discover. It may ask the leader.
+func (h *handler) instances(ctx context.Context) node.InstanceTable {
+	return (*node.Node)(h.node).Instances(ctx)
+}
+
+// knownInstances asks no other instance, and so may name only this one and the members.
+func knownInstances(n *quorumlock.Node) node.InstanceTable {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return (*node.Node)(n).Instances(ctx)
+}
+
+// processName names a replica or a client, by its instance if that is known.
+func processName(id uint64, instance string) string {
+	switch {
+	case instance != "":
+		return instance
+	case id == 0:
+		return "a process without an id"
+	case sessions.IsClient(id):
+		return "client " + formatUint(id)
+	}
+	return "replica " + formatUint(id)
+}
+
+func toAPIInstances(s quorumlock.Status, t node.InstanceTable) (all []api.Member) {
+	for _, r := range t.Rows {
+		m := toAPIMember(s, quorumlock.Member{ID: r.Replica, Address: r.Address, Zone: r.Zone, Voting: r.Voting, MaxLevel: int(r.Level)})
+		m.InstanceName, m.Client, m.Self, m.Trouble = r.Name, r.Client, r.Name == t.Self, cmp.Or(m.Trouble, r.Error)
+		if m.Reachable == nil && r.Answers || r.Error != "" { // a voter's instance may answer while its replica is stalled
+			m.Reachable = &r.Answers
+		}
+		all = append(all, m)
+	}
+	return all
+}

@@ -1,0 +1,103 @@
+package dashboard
+
+import (
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+)
+
+// reportsSettle is simulated time in which the instances have reported a change, or noticed a silence.
+const reportsSettle = 20 * time.Second
+
+func podOf(n *testcluster.Node) string { return "pod-" + n.Name }
+
+func namedInstances(t *testing.T, n int) *testcluster.Cluster {
+	c := testcluster.New(t, testcluster.Discover(n))
+	for _, n := range c.Nodes {
+		n.Options.Host = podOf(n)
+	}
+	c.Up()
+	time.Sleep(reportsSettle)
+	return c
+}
+
+func instancesByName(t *testing.T, h http.Handler) map[string]api.Member {
+	all := make(map[string]api.Member)
+	for _, m := range decoded[api.Cluster](t, get(h, "/cluster.json")).Instances {
+		all[m.InstanceName] = m
+	}
+	return all
+}
+
+func TestEveryInstanceShowsAllByName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := namedInstances(t, 7)
+		leader, followers := c.Roles()
+		others := c.Except(c.Voters()...)
+		holder := others[1]
+		holder.Hold("invoice")
+		holder.Hold("report")
+		for _, n := range []*testcluster.Node{leader, followers[0], others[0]} {
+			h := New(n.Node, Options{})
+			all := instancesByName(t, h)
+			require.Len(t, all, len(c.Nodes))
+			for _, other := range c.Nodes {
+				m := all[podOf(other)]
+				require.Equal(t, other.Address, m.Address)
+				require.Equal(t, []bool{other == n, other == leader, !other.Status().Client, true}, []bool{m.Self, m.Leads != nil, m.Voting, *m.Reachable})
+				require.Equal(t, map[bool]int{true: 2}[other == holder], *m.Holds)
+			}
+			for _, target := range []string{"/", "/lock?name=invoice", "/sessions?owner=" + podOf(holder), "/clients"} {
+				page := get(h, target).Body.String()
+				require.Contains(t, page, "<bdi>"+podOf(holder)+"</bdi></", target)
+				require.Contains(t, page, "Served by <bdi>"+podOf(n), target)
+				require.NotRegexp(t, `(?i)(client|replica) \d`, page, target)
+			}
+		}
+		h := New(others[0].Node, Options{})
+		c.Crash(holder, leader) // the next leader has never heard from the holder
+		time.Sleep(3 * reportsSettle)
+		require.False(t, *instancesByName(t, h)[podOf(holder)].Reachable)
+		c.Delete(holder)
+		time.Sleep(3 * reportsSettle)
+		require.NotContains(t, instancesByName(t, h), podOf(holder))
+	})
+}
+
+func TestRestartedInstanceNamesTheDeadInAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := namedInstances(t, 5)
+		restarted, dead := c.Nodes[1], c.Nodes[2:]
+		c.Crash(c.Nodes[1:]...)
+		time.Sleep(reportsSettle)
+		restarted.Wipe()
+		h := New(restarted.Start().Node, Options{})
+		time.Sleep(reportsSettle)
+		all := instancesByName(t, h)
+		for _, n := range dead {
+			require.True(t, all[podOf(n)].Voting, "%v", all)
+			require.Nil(t, all[podOf(n)].Holds)
+		}
+		require.True(t, *all[podOf(c.Nodes[0])].Reachable)
+		require.False(t, all[podOf(restarted)].Voting, "it has lost its replica")
+		require.NotRegexp(t, "Feature level|Term|Applied index|Last token|Locks in use", get(h, "/").Body.String())
+	})
+}
+
+func TestInstancesThatShareAHostDiffer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, testcluster.Discover(2), func(o *quorumlock.Options) { o.Host = "<i>\x1b" }).Up()
+		h := New(c.Nodes[0].Node, Options{})
+		for _, n := range c.Nodes {
+			require.Equal(t, n.Address, instancesByName(t, h)[`<i>\x1b@`+n.Address].Address)
+		}
+		require.NotContains(t, get(h, "/").Body.String(), "<i>")
+	})
+}
