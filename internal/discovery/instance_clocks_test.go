@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/discovery"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
@@ -56,7 +57,7 @@ func TestOneWrongClockAmongThreeChangesNothing(t *testing.T) {
 				require.False(t, claimRun(right, "job", planned))
 				require.True(t, claimRun(right, "job", time.Now()))
 				for _, in := range []*testcluster.Node{wrong, d.Voters()[0]} {
-					awaitWarning(in, "the clock at "+wrong.Address+c.text)
+					awaitWarning(in, "the clock at "+discovery.NameAt(wrong.Address)+c.text)
 				}
 
 				clock.SetWall(0)

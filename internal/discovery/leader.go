@@ -69,7 +69,7 @@ func (l *leadership) round() time.Duration {
 			l.replica.Roster().ForgetRemoved(memberships)
 			return in.unit() / 100
 		}
-		in.Log.Info("a change of the members has failed: trying again", "replica", step.id, "address", step.address, "err", err)
+		in.Log.Info("a change of the members has failed: trying again", "replica", step.id, "address", step.address, "instance", in.nameOf(step.address), "err", err)
 	}
 	switch {
 	case err != nil:
@@ -258,7 +258,7 @@ func (l *leadership) take(ctx context.Context, s step) error {
 	in := l.in
 	switch s.kind {
 	case stepRemove:
-		in.Log.Info("removing a member", "replica", s.id, "address", s.address, "why", s.reason)
+		in.Log.Info("removing a member", "replica", s.id, "address", s.address, "instance", in.nameOf(s.address), "why", s.reason)
 		return l.replica.Roster().RemoveReplica(ctx, s.id)
 	case stepInvite:
 		return l.invite(ctx, s.address)
@@ -267,7 +267,7 @@ func (l *leadership) take(ctx context.Context, s step) error {
 		l.promotedAt[s.id] = cmp.Or(l.promotedAt[s.id], in.Uptime())
 		return err
 	case stepRetire:
-		in.Log.Info("retiring a voter", "replica", s.id, "address", s.address, "why", s.reason)
+		in.Log.Info("retiring a voter", "replica", s.id, "address", s.address, "instance", in.nameOf(s.address), "why", s.reason)
 		if s.id == l.hosted.id {
 			in.retire(l.hosted.cluster, s.id)
 			return nil

@@ -103,17 +103,17 @@ func (in *Instance) yieldLocked(r *report) {
 	switch {
 	case f.cluster == nil:
 	case r.Replaced == f.cluster.ID:
-		in.Log.Warn(replacedCluster, "address", r.Address)
+		in.Log.Warn(replacedCluster, "address", r.Address, "instance", r.name())
 		in.replaced = f.cluster.ID
 		in.abandonLocked()
 	case !f.ran:
 		isStarting := in.founding || in.hosted != nil && in.hosted.ctx.Err() == nil
 		if isStarting && (r.follows(f.cluster) && r.Rival != "" || in.showsRivalLocked(r) && in.mayBelongLocked(r)) {
-			in.Log.Warn("another cluster is running: giving up the new one", "address", r.Address)
+			in.Log.Warn("another cluster is running: giving up the new one", "address", r.Address, "instance", r.name())
 			in.stopFoundingLocked()
 		}
 	case in.showsRivalLocked(r) && isListed(r, &in.list) && !mostMembers(f.cluster, in.mayBeListedLocked):
-		in.Log.Warn("the list names another cluster in place of this instance's: giving up its locks", "address", r.Address)
+		in.Log.Warn("the list names another cluster in place of this instance's: giving up its locks", "address", r.Address, "instance", r.name())
 		in.abandonLocked()
 	}
 }

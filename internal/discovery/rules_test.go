@@ -64,7 +64,7 @@ func TestRulesOfTheList(t *testing.T) {
 		a.settle(1)
 		b.answer(1, 2)
 		b.ask(1)
-		a.requireWaits("lacks the instance at " + addr(2))
+		a.requireWaits("lacks the instance at " + NameAt(addr(2)))
 		require.NoError(t, b.Close())
 		a.ask(2)
 		a.requireFounds()

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/discovery"
 	"github.com/quorumlock/quorumlock/internal/testing/simnet"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -73,7 +74,7 @@ func TestNoFoundingBesideADelistedCluster(t *testing.T) {
 
 				splitList(d, added, testcluster.Addresses(old), c.err)
 				defer time.AfterFunc(c.cachedFor, func() { listOnly(d, added...) }).Stop()
-				requireWaits(added[0], "lacks the instance at "+old.Address)
+				requireWaits(added[0], "lacks the instance at "+discovery.NameAt(old.Address))
 				requireHeld()
 				d.Terminate(old)
 				d.AwaitHealthy(foundingTime + 5*time.Second)
@@ -99,7 +100,7 @@ func TestFoundingEndsIfAnyInstanceReachesTheOldCluster(t *testing.T) {
 			return nil
 		})
 		heal()
-		requireWaits(added[0], "lacks the instance at "+old.Address)
+		requireWaits(added[0], "lacks the instance at "+discovery.NameAt(old.Address))
 	})
 }
 

@@ -1,0 +1,35 @@
+package discovery
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// NameAt returns how messages name an instance without Options.Host.
+func NameAt(address string) string {
+	host, _ := os.Hostname()
+	return label{Host: host}.at(address)
+}
+
+func TestNamesAreBounded(t *testing.T) {
+	in := new(Instance)
+	in.names.byAddress, in.list.addresses = make(map[string]label), addrs(1)
+	const last = 2 * maxNamedReplicas
+	for id := uint64(2); id <= last; id++ {
+		in.learnNamesLocked(&report{
+			Address: addr(3), // with no label, as from release 6691710f
+			Cluster: &cluster{Members: []member{{ID: 1, Address: addr(1)}, {ID: id, Address: addr(2)}}},
+			Labels:  map[uint64]label{1: {Host: "a\nb"}, id: {Host: strings.Repeat("x", 1000)}},
+		})
+	}
+	require.Len(t, in.names.byReplica, maxNamedReplicas)
+	require.Equal(t, `a\nb (`+addr(1)+")", in.nameOfReplica(1))
+	require.Empty(t, in.nameOfReplica(2))
+	require.Len(t, in.names.byReplica[last].Host, 255)
+	require.Equal(t, addr(3), in.nameOf(addr(3)))
+	in.refreshNamesLocked()
+	require.Equal(t, map[string]label{addr(1): {Host: `a\nb`}}, in.names.byAddress)
+}
