@@ -4,13 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
-	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -208,7 +206,7 @@ func (h *history) recordChange(e quorumlock.Event) (ok bool) {
 	case quorumlock.EventReleased, quorumlock.EventLost:
 		delete(h.elections, e.Name)
 	case quorumlock.EventQueued:
-		if !h.elections[e.Name] && !strings.HasSuffix(e.Name, cron.LockSuffix) {
+		if !h.elections[e.Name] && !isStandby(&quorumlock.LockInfo{Name: e.Name}) {
 			h.contended++
 		}
 	}

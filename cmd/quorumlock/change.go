@@ -237,7 +237,9 @@ func (t *tool) printMembers(separator string, c api.Cluster) error {
 	for _, m := range members {
 		var name []any
 		if len(c.Instances) > 0 {
-			name = []any{m.InstanceName}
+			if name = []any{m.InstanceName}; m.Reachable == nil {
+				m.Trouble = cmp.Or(m.Trouble, "no recent contact")
+			}
 		} else if c.Instance { // an older release counts only for the replica, which holds nothing
 			m.Sessions, m.Holds, m.Waits = nil, nil, nil
 		}

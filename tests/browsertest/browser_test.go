@@ -96,8 +96,10 @@ type browser struct {
 }
 
 func openBrowser(t *testing.T, args ...string) *browser {
-	path := browserPath(t)
-	url := serve(t, args...)
+	return startBrowser(t, browserPath(t), serve(t, args...))
+}
+
+func startBrowser(t *testing.T, path, url string) *browser {
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.Flag("disable-dev-shm-usage", true),
 		chromedp.WSURLReadTimeout(patience))
 	if os.Geteuid() == 0 {
