@@ -101,11 +101,7 @@ func (t *Transport) queryBootOn(ctx context.Context, raw net.Conn, replica uint6
 	if err != nil {
 		return responder, err
 	}
-	var buf []byte
-	if err := writeFrame(conn, kindBootQuery, t.encodeBootQuery(replica), &buf); err != nil {
-		return responder, err
-	}
-	kind, payload, err := readFrame(conn, maxHandshakeFrame, &buf)
+	kind, payload, err := exchangeFrames(conn, kindBootQuery, t.encodeBootQuery(replica))
 	if err != nil {
 		return responder, err
 	}

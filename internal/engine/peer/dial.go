@@ -84,19 +84,15 @@ func (c *Conn) clientHandshake(ctx context.Context, addr string) error {
 		return err
 	}
 	c.conn = conn
-	// In TLS 1.3 the server verifies the client certificate after the client's handshake has returned. Its alert can be
-	// read even if writing the hello fails, so the read error takes precedence below.
 	encoded, err := t.encodeHello(c.replica, addr)
 	if err != nil {
 		return err
 	}
 	helloSentAt := time.Now()
-	writeErr := writeFrame(conn, kindHello, encoded, &c.scratch)
-	var buf []byte
-	kind, payload, err := readFrame(conn, maxHandshakeFrame, &buf)
+	kind, payload, err := exchangeFrames(conn, kindHello, encoded)
 	switch {
-	case cmp.Or(err, writeErr) != nil:
-		return wrapRemoteAlert(cmp.Or(err, writeErr))
+	case err != nil:
+		return err
 	case kind == kindReject:
 		return t.handleRejection(c.replica, payload, func(r *Rejection) bool { return t.trustsRejection(r, c.raw.RemoteAddr().String()) })
 	case kind != kindWelcome:
@@ -110,6 +106,16 @@ func (c *Conn) clientHandshake(ctx context.Context, addr string) error {
 	t.recordGossipedLastContacts(&h, helloSentAt)
 	c.applyHello(&h)
 	return nil
+}
+
+// exchangeFrames sends a dialer's first frame, and reads the response. In TLS 1.3 the server verifies the client
+// certificate after the client's handshake has returned. Its alert can be read even if the write fails, so the read
+// error takes precedence.
+func exchangeFrames(conn net.Conn, kind Kind, request []byte) (Kind, []byte, error) {
+	var buf []byte
+	writeErr := writeFrame(conn, kind, request, &buf)
+	kind, response, err := readFrame(conn, maxHandshakeFrame, &buf)
+	return kind, response, wrapRemoteAlert(cmp.Or(err, writeErr))
 }
 
 // trackOutbound registers c, so that Close and Disconnect close it. It returns false if the Transport is closed.

@@ -121,14 +121,10 @@ func sendQuery(conn net.Conn, q Query) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	var buf []byte
-	writeErr := writeFrame(conn, kindQuery, request, &buf)
-	kind, payload, err := readFrame(conn, maxHandshakeFrame, &buf)
+	kind, payload, err := exchangeFrames(conn, kindQuery, request)
 	switch {
 	case err != nil:
-		return nil, wrapRemoteAlert(err)
-	case writeErr != nil:
-		return nil, writeErr
+		return nil, err
 	case kind == kindReject:
 		if rejection, err := decodeRejection(payload); err == nil {
 			return nil, rejection

@@ -27,13 +27,10 @@ func (t *Transport) DialInstance(ctx context.Context, addr string) (*Stream, err
 		if err != nil {
 			return nil, err
 		}
-		writeErr := t.sendInstanceHello(conn)
-		kind, payload, err := readFrame(conn, maxHandshakeFrame, new([]byte))
+		kind, payload, err := exchangeFrames(conn, kindInstanceHello, t.encodeInstanceHello())
 		switch {
-		case err != nil: // a TLS alert explains more than the failed write
-			return nil, wrapRemoteAlert(err)
-		case writeErr != nil:
-			return nil, writeErr
+		case err != nil:
+			return nil, err
 		case kind == kindReject:
 			if rejection, err := decodeRejection(payload); err == nil {
 				return nil, fmt.Errorf("it refuses: %w", rejection)
@@ -60,7 +57,7 @@ func IsSilence(err error) bool {
 func (t *Transport) serveInstance(raw net.Conn, first firstFrame) {
 	h, err := t.checkInstanceHello(first.conn, first.payload)
 	if err == nil {
-		err = t.sendInstanceHello(first.conn)
+		err = writeFrame(first.conn, kindInstanceHello, t.encodeInstanceHello(), new([]byte))
 	} else {
 		t.sendRejection(first.conn, &hello{}, err)
 	}
@@ -74,9 +71,9 @@ func (t *Transport) serveInstance(raw net.Conn, first firstFrame) {
 	}
 }
 
-func (t *Transport) sendInstanceHello(conn net.Conn) error {
+func (t *Transport) encodeInstanceHello() []byte {
 	payload, _ := json.Marshal(instanceHello{t.cfg.Self.Cluster, t.cfg.Self.ElectionTimeout}) // cannot fail for this type
-	return writeFrame(conn, kindInstanceHello, payload, new([]byte))
+	return payload
 }
 
 // checkInstanceHello decodes a hello, and checks its cluster name and the sender's certificate.

@@ -74,12 +74,7 @@ func (t *Transport) ProbeFunc(ctx context.Context, addresses map[uint64]string,
 // responds with the peers that it knows. An inbound handshake does not count, since the dialer may still reject the
 // response. Announce returns immediately, and continues in the background until the Transport is closed.
 func (t *Transport) Announce(replicas []uint64, addressBook Route) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.closed {
-		return
-	}
-	t.workers.Go(func() {
+	t.spawn(func() {
 		delays := backoff.Exponential{Min: minAnnounceBackoff, Max: maxAnnounceBackoff}
 		for {
 			changed := t.cfg.Store.changeSignal()
@@ -90,7 +85,7 @@ func (t *Transport) Announce(replicas []uint64, addressBook Route) {
 				retry = time.After(delays.Next())
 			}
 			select {
-			case <-t.stop:
+			case <-t.ctx.Done():
 				return
 			case <-changed:
 				delays.Reset()

@@ -96,9 +96,8 @@ type Config struct {
 // but holds messages back until Open is called.
 type Transport struct {
 	cfg          Config
-	opened       chan struct{} // closed by Open
-	stop         chan struct{} // closed by Close
-	ctx          context.Context
+	opened       chan struct{}   // closed by Open
+	ctx          context.Context // canceled by Close
 	cancel       context.CancelFunc
 	workers      sync.WaitGroup
 	handshakeSem chan struct{} // one permit per inbound handshake, including those that were closed but have not returned
@@ -132,7 +131,6 @@ func New(cfg Config) *Transport {
 	t := &Transport{
 		cfg:          cfg,
 		opened:       make(chan struct{}),
-		stop:         make(chan struct{}),
 		handshakeSem: make(chan struct{}, 2*maxHandshaking),
 		inbound:      make(map[uint64][]net.Conn),
 		outbound:     make(map[*Conn]struct{}),
@@ -155,7 +153,7 @@ func New(cfg Config) *Transport {
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.workers.Go(t.acceptLoop)
 	if cfg.TLS != nil && !isShared(cfg.Listener) { // the owner of a shared listener reloads the files
-		t.workers.Go(func() { cfg.TLS.watch(t.stop, cfg.Logger) })
+		t.workers.Go(func() { cfg.TLS.watch(t.ctx.Done(), cfg.Logger) })
 	}
 	return t
 }
@@ -177,7 +175,6 @@ func (t *Transport) Close() error {
 	if !t.closed {
 		t.closed = true
 		t.cancel()
-		close(t.stop)
 		_ = t.cfg.Listener.Close()
 		for _, c := range t.handshaking {
 			_ = c.Close()
@@ -211,7 +208,7 @@ func (t *Transport) waitMessagesAllowed() bool {
 	select {
 	case <-t.opened:
 		return true
-	case <-t.stop:
+	case <-t.ctx.Done():
 		return false
 	}
 }
@@ -232,7 +229,7 @@ func (t *Transport) acceptLoop() {
 		}
 		delay := delays.Next()
 		select {
-		case <-t.stop:
+		case <-t.ctx.Done():
 			return
 		case <-time.After(delay):
 		}
