@@ -17,6 +17,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
@@ -39,15 +40,17 @@ func TestErrorsQuoteWhatOthersSay(t *testing.T) {
 		holders := []Holder{{Owner: s, Value: s, Names: []string{s}}, {Owner: s}}
 		revoked := &RevokedError{Audit: Audit{By: s, Reason: s}}
 		all := map[string]error{
-			"HeldError":     errs.HeldWithContext(&HeldError{Name: s, Mode: ModeShared, Holders: holders, Limit: 3, Taken: 2, Ahead: 1}, context.Canceled),
-			"LostError":     &LostError{Name: s, Token: 7, Cause: revoked},
-			"ModeError":     &ModeError{Name: s, Mode: ModeCounted, Limit: 3, AskedMode: Mode(99)},
-			"RevokedError":  revoked,
-			"QuotaError":    &QuotaError{Quota: Quota{Prefix: s, Rate: 1}, Bound: QuotaRate, RetryAfter: time.Second},
-			"TickError":     &TickError{Job: s, Last: JobInfo{Name: s, Tick: 1}},
-			"InvalidError":  check.InvalidValue(s),
-			"ctxError":      errs.WithContext(ErrNoQuorum, context.Canceled),
-			"NoQuorumError": &NoQuorumError{Health: health.Assess([]ReplicaHealth{{ID: 1, Address: s, Err: errors.New(s)}}, true, true, time.Time{}, time.Now())},
+			"HeldError":    errs.HeldWithContext(&HeldError{Name: s, Mode: ModeShared, Holders: holders, Limit: 3, Taken: 2, Ahead: 1}, context.Canceled),
+			"LostError":    &LostError{Name: s, Token: 7, Cause: revoked},
+			"ModeError":    &ModeError{Name: s, Mode: ModeCounted, Limit: 3, AskedMode: Mode(99)},
+			"RevokedError": revoked,
+			"QuotaError":   &QuotaError{Quota: Quota{Prefix: s, Rate: 1}, Bound: QuotaRate, RetryAfter: time.Second},
+			"TickError":    &TickError{Job: s, Last: JobInfo{Name: s, Tick: 1}},
+			"InvalidError": check.InvalidValue(s),
+			"ctxError":     errs.WithContext(ErrNoQuorum, context.Canceled),
+			"NoQuorumError": &NoQuorumError{Health: health.Assess(health.Observation{UnreachableTimeout: time.Second, Replica: &health.Replica{
+				Observation: raft.Observation{Voters: map[uint64]string{1: s}, Contacts: map[uint64]raft.Contact{1: {Err: errors.New(s)}}},
+			}}).Health},
 		}
 		for what, err := range all {
 			t.Log(what)

@@ -127,7 +127,7 @@ func (c *Client) useFirstLink(l establishedLink) {
 // called when the client switches to another cluster. If Start fails, the client is closed.
 func (c *Client) Start(ctx context.Context, onClusterChange func()) error {
 	c.onClusterChange = onClusterChange
-	c.run()
+	c.run(health.Assess)
 	if !c.Resumable() {
 		return nil
 	}
@@ -137,16 +137,13 @@ func (c *Client) Start(ctx context.Context, onClusterChange func()) error {
 	return nil
 }
 
-func (c *Client) run() {
+func (c *Client) run(assess func(health.Observation) health.Report) {
 	c.start(c.first)
-	// Log changes of health, and measure how long goroutines wait to be scheduled.
-	c.Manager.Goroutines.Go(func() { health.LogChangesAndSampleDelay(c.Manager.Env, c) })
+	c.Manager.Goroutines.Go(func() { c.logHealth(assess) })
 }
 
 // Resumable reports whether a later process can take over the client's identity and sessions.
 func (c *Client) Resumable() bool { return c.hello.ResumeNonce != 0 }
-
-const noReplicaText = "no replica answers this client"
 
 // reconnect implements clientHooks. It tries the replicas in turn until one accepts the client.
 func (c *Client) reconnect() (establishedLink, error) {
@@ -156,7 +153,7 @@ func (c *Client) reconnect() (establishedLink, error) {
 			return c.cluster.recordDial(c.redial(ctx, c.dialNext))
 		},
 		verify: c.verifyNext, policy: failoverPolicy{c.Conn, c.cpuStarvationSlack}, previousLinkOutage: c.Manager.OutageSummary(),
-		unreachableText: noReplicaText,
+		unreachableText: health.NoReplicaText,
 	})
 	if err != nil {
 		return l, err

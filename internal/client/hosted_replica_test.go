@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/client"
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
@@ -26,7 +27,7 @@ func TestHostedRouteDeliversNothingAfterAPause(t *testing.T) {
 				c := client.NewInstanceClient(client.Config{Process: parts.Manager.Config}, 1, link.Route{Dial: l.Dial},
 					func(protocol.ClusterRef) *client.HostedReplica { return hosted })
 				tier := fast.NewTier(c.Manager.Manager, c, c.SlotRoute)
-				c.Start(tier.ExpireSessions)
+				c.Start(tier.ExpireSessions, health.Assess)
 				defer l.Cut()
 				defer c.Manager.Close()
 				rival := simtest.Acquired(t, l.Node(order[0]), name)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
@@ -32,8 +33,8 @@ func NewInstanceClient(cfg Config, groups int, route link.Route, hosted func(pro
 	return &InstanceClient{c, c.firstHandshake(cfg)}
 }
 
-// Start connects in the background, and then runs the client like Client.Start.
-func (c *InstanceClient) Start(onClusterChange func()) {
+// Start connects in the background, and then runs the client like Client.Start. It logs the health that assess returns.
+func (c *InstanceClient) Start(onClusterChange func(), assess func(health.Observation) health.Report) {
 	m := c.Manager
 	c.onClusterChange = onClusterChange
 	m.Goroutines.Go(func() {
@@ -44,7 +45,7 @@ func (c *InstanceClient) Start(onClusterChange func()) {
 		}
 		m.SetReplicaID(l.welcome.Client.Replica)
 		c.useFirstLink(l)
-		c.run()
+		c.run(assess)
 	})
 }
 

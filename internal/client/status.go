@@ -1,21 +1,18 @@
 package client
 
 import (
-	"cmp"
-	"fmt"
-
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// AddStatus fills in the client's health, the leader of each group and the replica that the client is connected to.
+// AddStatus fills in the leader of each group and the replica that the client is connected to.
 func (c *Client) AddStatus(s *locktype.Status) {
-	s.Health, s.Groups = c.Poll(), make([]locktype.GroupStatus, len(c.Manager.Groups()))
+	s.Groups = make([]locktype.GroupStatus, len(c.Manager.Groups()))
 	for i := range s.Groups {
 		s.Groups[i].Leader, s.Groups[i].Term = c.Leader(i)
 	}
-	connectedReplicaID := c.linkedReplica() // 0 while disconnected
-	s.Client, s.Link = true, connectedReplicaID
+	s.Client, s.Link = true, c.linkedReplica()
 }
 
 // AddStats fills in the byte counters of the link (the connection to a replica). Counting starts with the first call.
@@ -27,28 +24,15 @@ func (c *Client) AddStats(s *locktype.Stats) {
 	}
 }
 
-// Poll implements health.Source. It returns the current health, computed from local state. A client does not know the
-// voters, so it goes by how long the cluster has been silent.
-func (c *Client) Poll() locktype.Health {
+// Observe returns what the client knows of its health.
+func (c *Client) Observe() health.Observation {
 	m := c.Manager
-	silence, now := m.PollSinceContact(), m.Clock.Now().Round(0)
-	ready, leaderless, lastContact := m.IsReady(), silence >= m.UnreachableTimeout(), now.Add(-silence)
-	h := health.Assess(nil /* voters */, ready, leaderless, lastContact, now)
-	switch err := m.Err(); {
-	case err != nil:
-		h.Level, h.Summary = locktype.HealthFailed, err.Error()
-	case h.Level == locktype.HealthOK:
-		h.Summary = fmt.Sprintf("connected to replica %d", c.linkedReplica())
-	default:
-		h.Summary = cmp.Or(m.OutageSummary(), noReplicaText)
-	}
-	return h
+	return health.Observation{Deployment: raft.AsClient, Now: m.Clock.Now().Round(0), UnreachableTimeout: m.UnreachableTimeout(),
+		Err: m.Err(), Ready: m.IsReady(), Silence: m.PollSinceContact(), Link: c.linkedReplica(), Outage: m.OutageSummary()}
 }
 
-// WarnNoQuorum implements health.Source. It logs that no lock can be acquired.
-func (c *Client) WarnNoQuorum(h *locktype.Health) {
-	c.Manager.Log.Warn("nothing can be locked", "health", h.String())
+// logHealth runs until the client stops. Its timer also measures the scheduling delay, which then needs none of its own.
+func (c *Client) logHealth(assess func(health.Observation) health.Report) {
+	m := c.Manager
+	health.LogChanges(m.Env, m.SleepAndSampleSparsely, func() health.Report { return assess(c.Observe()) }, func(r health.Report) { health.WarnNoQuorum(m.Log, r) })
 }
-
-// OnQuorum implements health.Source. It does nothing on a client.
-func (c *Client) OnQuorum() {}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/cluster/members"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/link"
@@ -34,7 +35,7 @@ var errAbandoned = errors.New("quorumlock: the cluster was given up")
 type Replica interface {
 	RaftState() RaftState
 	// Status leaves out the warnings about health and CPU starvation, which the instance's own node adds.
-	Status() locktype.Status
+	Status() (locktype.Status, health.Report)
 	// Voters returns the health of each voter.
 	Voters() []locktype.ReplicaHealth
 	Roster() *members.Roster
@@ -56,9 +57,10 @@ type Replica interface {
 
 // A ReplicaConfig describes a replica to host.
 type ReplicaConfig struct {
-	Engine     replica.Config
-	Restore    *backup.Restoration // set for the founder
-	ClaimsFrom int64               // see protocol.Welcome
+	Engine        replica.Config
+	Restore       *backup.Restoration // set for the founder
+	ClaimsFrom    int64               // see protocol.Welcome
+	NameOfReplica func(id uint64) string
 
 	// GuardLink wraps the replica's end of a link, so that it fails while the replica may not serve.
 	GuardLink func(link.Stream) link.Stream
@@ -150,12 +152,12 @@ func (in *Instance) hostLocked(id uint64, useDir useFunc, configure func(*Replic
 	h := &hosted{id: id, cluster: c, retire: make(chan struct{}, 1), done: make(chan struct{}), state: replicaState{ID: id}}
 	h.ctx, h.stop = context.WithCancelCause(in.following.ctx)
 	h.links, h.stopLinks = context.WithCancel(h.ctx)
-	cfg := ReplicaConfig{Engine: in.cfg.Engine, ClaimsFrom: c.Start, Links: h.links, GuardLink: func(s link.Stream) link.Stream { return guardedLink{s, in} }}
+	cfg := ReplicaConfig{Engine: in.cfg.Engine, ClaimsFrom: c.Start, NameOfReplica: in.nameOfReplica, Links: h.links, GuardLink: func(s link.Stream) link.Stream { return guardedLink{s, in} }}
 	e := &cfg.Engine
 	e.Cluster += "/" + c.ID // replicas of different foundings reject each other
 	e.ReplicaID, e.Address, e.Restore, e.RememberedIDs = id, in.address, "", members.RememberedIDs
 	e.NetListen = func(string) (net.Listener, error) { return in.transport.Load().Share(), nil }
-	e.Logger = slog.New(replicaLogHandler{in.Log.Handler(), &h.muted})
+	e.Logger = slog.New(replicaLogHandler{in.Log.Handler(), &h.muted, in.nameOfReplica})
 	configure(&cfg)
 	in.hosted = h
 	in.revision++
@@ -230,7 +232,8 @@ func (in *Instance) watch(h *hosted, r Replica) error {
 		if !state.Quorum || state.Leader != h.id {
 			led = nil
 		} else if led == nil || state.Ready && led.lowestToken().IsZero() || in.Uptime()-summaryAt >= in.unit()*7/16 {
-			led, summaryAt = summarize(r.Status()), in.Uptime()
+			status, _ := r.Status()
+			led, summaryAt = summarize(status), in.Uptime()
 		}
 		in.updateState(h, state, led)
 		interval := in.unit() / 8

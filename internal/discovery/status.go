@@ -5,33 +5,35 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// AddStatus adds the cluster's state to s, which has the status of this instance's client.
-func (in *Instance) AddStatus(s *locktype.Status) {
+// AddStatus adds the cluster's state to s, and returns the instance's health. s and client are from the instance's client.
+func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) health.Report {
 	var own locktype.Status
+	var ownHealth health.Report
 	if r := in.Hosted(); r != nil {
-		own = r.Status()
+		own, ownHealth = r.Status()
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	health, groups := s.Health, []locktype.GroupStatus(nil)
+	seen, groups := in.observationLocked(), []locktype.GroupStatus(nil)
 	s.Voters, s.Unreachable = in.following.cluster.voters(), make(map[uint64]error)
 	if c := in.cfg.Engine.Certificates; c != nil {
 		s.CertificateStart, s.Certificate = c.Validity()
 	}
 	if led := in.observed.summary; own.Err == nil && own.Voters[own.ReplicaID] != "" {
 		s.Client, s.ReplicaID, s.Epoch, s.ClusterID, s.MemberChanges = false, own.ReplicaID, own.Epoch, own.ClusterID, own.MemberChanges
-		s.Unreachable, s.Warnings, health, groups = own.Unreachable, own.Warnings, own.Health, own.Groups
+		s.Unreachable, s.Warnings, seen.Own, groups = own.Unreachable, own.Warnings, &ownHealth, own.Groups
 	} else if led != nil {
-		s.ClusterID, health, groups = led.ClusterID, led.health(), led.Groups
+		s.ClusterID, seen.Reported, groups = led.ClusterID, new(led.health()), led.Groups
 		if !in.hasLeaderLocked() {
-			in.reassessVotersLocked(&health)
+			in.reassessVotersLocked(seen.Reported)
 		}
 	}
 	for i := range min(len(groups), len(s.Groups)) {
@@ -42,7 +44,6 @@ func (in *Instance) AddStatus(s *locktype.Status) {
 		g.Grants, g.Queued = in.observed.grants[i], in.observed.queued[i]
 		s.Groups[i] = g
 	}
-	s.Health = in.combineHealthLocked(s.Health, health)
 	for _, warning := range []string{in.listWarningLocked(), in.rivalWarningLocked(), in.clockWarningLocked(), in.tlsWarningLocked()} {
 		if warning != "" {
 			s.Warnings = append(s.Warnings, warning)
@@ -57,6 +58,16 @@ func (in *Instance) AddStatus(s *locktype.Status) {
 	if in.hostErr != nil {
 		s.Warnings = append(s.Warnings, peer.Printable("this instance's last replica has failed: "+in.hostErr.Error()))
 	}
+	client.Deployment, client.Instance = raft.WithDiscover, seen
+	return health.Assess(client)
+}
+
+// AssessClient returns the instance's health without the voters, whose losses their own replicas log.
+func (in *Instance) AssessClient(client health.Observation) health.Report {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	client.Deployment, client.Instance = raft.WithDiscover, in.observationLocked()
+	return health.Assess(client)
 }
 
 // reassessVotersLocked replaces what the last leader reported of the voters with this instance's own contact to them.
@@ -73,19 +84,24 @@ func (in *Instance) reassessVotersLocked(h *locktype.Health) {
 	}
 }
 
-// combineHealthLocked returns the health of this instance, given that of its client and the last known of its cluster.
-func (in *Instance) combineHealthLocked(client, cluster locktype.Health) locktype.Health {
-	h, reason := cluster, in.waitReasonLocked()
-	switch isDown := client.Level == locktype.HealthNoMajority || in.Uptime()-in.following.quorumAt >= in.silenceLimit(); {
-	case client.Level == locktype.HealthFailed:
-		h.Level, h.Summary, h.Spare = client.Level, client.Summary, 0
-	case client.Level == locktype.HealthStarting || !proc.IsClosed(in.joined):
-		h.Level, h.Summary, h.Since = locktype.HealthStarting, cmp.Or(reason, "connecting to a voter"), time.Time{}
-	case isDown || !in.following.ran || in.pause.blocks():
-		h.Level, h.Summary, h.Spare = locktype.HealthNoMajority, cmp.Or(reason, client.Summary), 0
-		h.Since = in.Clock.Now().Round(0).Add(in.following.quorumAt - in.Uptime())
+func (in *Instance) observationLocked() *health.Instance {
+	f, now := &in.following, in.Uptime()
+	o := &health.Instance{
+		Grace: in.cfg.Grace, ListAge: maxAnswerAge, Proposed: f.cluster != nil && f.quiet(now) < settleFactor*in.unit(), Ran: f.ran,
+		FollowedFor: now - f.since, Silence: now - f.quorumAt, Slack: in.silenceLimit() - in.UnreachableTimeout(),
+		Joined: proc.IsClosed(in.joined), Hosting: in.hosted != nil, HostErr: in.hostErr,
 	}
-	return h
+	switch {
+	case in.pause.isolated:
+		o.Withheld.Cause, o.Withheld.Text = health.BadList, errIsolated.Error()+": "+in.listProblemLocked()
+	case in.pause.resumedAt != 0:
+		o.Withheld.Cause, o.Withheld.Text = health.NoCluster, errPaused.Error()+": "+cmp.Or(in.listProblemLocked(), "it is asking the listed addresses")
+	case in.hasLeaderLocked():
+		o.Leader = in.nameOf(f.leader)
+	default:
+		o.Founding.Cause, o.Founding.Text = in.foundingObstacleLocked()
+	}
+	return o
 }
 
 // listProblemLocked says what keeps this instance from finding itself in the list, or "".
@@ -106,8 +122,7 @@ func (in *Instance) listWarningLocked() string {
 
 // tlsWarningLocked names a listed instance that uses TLS while this one does not, or the reverse, or returns "".
 func (in *Instance) tlsWarningLocked() string {
-	const advice = ". The two cannot share a cluster, so a rolling update cannot turn TLS on or off: " +
-		"undo it, or stop all instances and then start them with the same setting"
+	const advice = ". " + health.TLSAdvice
 	t, suspicion := in.transport.Load(), ""
 	for _, address := range in.list.addresses {
 		if t == nil || address == in.address || in.reportFromLocked(address) != nil {
@@ -119,11 +134,11 @@ func (in *Instance) tlsWarningLocked() string {
 		}
 		switch differs := peer.IsTLSMismatch(err) || t.RefusedForTLS(address); {
 		case differs && in.cfg.Engine.Certificates != nil:
-			return "Options.TLS is set here, but not at " + peer.Printable(address) + advice
+			return "Options.TLS is set here, but not at " + in.nameOf(address) + advice
 		case differs:
-			return "Options.TLS is set at " + peer.Printable(address) + ", but not here" + advice
+			return "Options.TLS is set at " + in.nameOf(address) + ", but not here" + advice
 		case peer.MayLackTLS(err) && suspicion == "" && !in.following.ran: // a proxy for a dead instance does the same
-			suspicion = "Options.TLS is set here, and " + peer.Printable(address) + " closes the connection, as an instance without TLS may" + advice
+			suspicion = "Options.TLS is set here, and " + in.nameOf(address) + " closes the connection, as an instance without TLS may" + advice
 		}
 	}
 	return suspicion
@@ -146,78 +161,54 @@ func (in *Instance) WaitReason() string {
 	return in.waitReasonLocked()
 }
 
-func (in *Instance) waitReasonLocked() string {
-	f := &in.following
-	switch {
-	case in.pause.isolated:
-		return errIsolated.Error() + ": " + in.listProblemLocked()
-	case in.pause.resumedAt != 0:
-		return errPaused.Error() + ": " + cmp.Or(in.listProblemLocked(), "it is asking the listed addresses")
-	case !in.hasLeaderLocked() && f.cluster != nil && !f.ran && f.quiet(in.Uptime()) < settleFactor*in.unit():
-		return "a new cluster is starting"
-	case !in.hasLeaderLocked() && f.ran:
-		return "no leader answers, and no new cluster can be founded yet: " + in.foundingReasonLocked()
-	case !in.hasLeaderLocked():
-		return "looking for a cluster, and none can be founded yet: " + in.foundingReasonLocked()
-	case !f.ran:
-		return fmt.Sprintf("a new cluster grants no locks for its first %v, in case an earlier cluster's leases are still running", in.cfg.Grace)
-	case proc.IsClosed(in.joined):
-		return ""
-	case in.hosted != nil:
-		return fmt.Sprintf("catching up as replica %d", in.hosted.id)
-	case in.hostErr != nil:
-		return peer.Printable("this instance is needed as a voter, but its replica has failed: " + in.hostErr.Error())
-	}
-	return fmt.Sprintf("waiting for the leader at %s, whose list must name this instance", peer.Printable(f.leader))
-}
+func (in *Instance) waitReasonLocked() string { return in.observationLocked().Wait().Text }
 
-// foundingReasonLocked says what the founding of a cluster waits for, as far as this instance knows.
-func (in *Instance) foundingReasonLocked() string {
+// foundingObstacleLocked says what the founding of a cluster waits for, as far as this instance knows.
+func (in *Instance) foundingObstacleLocked() (health.Cause, string) {
 	if problem := in.listProblemLocked(); problem != "" {
-		return problem
+		return health.BadList, problem
 	}
 	for _, address := range in.list.addresses {
 		switch r := in.reportFromLocked(address); {
 		case r == nil || !r.running() || r.follows(in.following.cluster):
 		case r.Groups != in.cfg.Engine.Groups:
-			return fmt.Sprintf("the cluster at %s has %d groups, and Options.Groups is %d: it must be the same", address, r.Groups, in.cfg.Engine.Groups)
+			return health.Mismatch, fmt.Sprintf("the cluster at %s has %d groups, and Options.Groups is %d: it must be the same", in.nameOf(address), r.Groups, in.cfg.Engine.Groups)
 		case in.contacts[address].listsUs:
-			return fmt.Sprintf("a cluster is running at %s, but may be of another deployment: its list differs, and it has the voters %s. A cached answer should expire soon. "+
-				"Otherwise the list must name all instances, not a sample", address, peer.Printable(abbreviate(slices.Sorted(maps.Values(r.Cluster.voters())))))
+			return health.BadList, fmt.Sprintf("a cluster is running at %s, but may be of another deployment: its list differs, and it has the voters %s. %s",
+				in.nameOf(address), peer.Printable(abbreviate(slices.Sorted(maps.Values(r.Cluster.voters())))), health.ListAdvice)
 		default:
-			return fmt.Sprintf("a cluster is running at %s, whose list lacks this instance. A cached answer should expire soon. "+
-				"Otherwise the list must name all instances, not a sample", address)
+			return health.BadList, fmt.Sprintf("a cluster is running at %s, whose list lacks this instance. %s", in.nameOf(address), health.ListAdvice)
 		}
 	}
 	if warning := in.tlsWarningLocked(); warning != "" && !in.following.ran { // it does not explain a lost quorum
-		return warning
+		return health.Mismatch, warning
 	}
 	if in.cfg.Engine.Join {
-		return in.joinReasonLocked()
+		return in.joinObstacleLocked()
 	}
 	founder := in.founderLocked()
 	switch r := in.reportFromLocked(founder); {
 	case in.list.changes > sampleChanges:
-		return in.obstacleLocked()
+		return health.BadList, in.obstacleLocked()
 	case r == nil:
-		return "every listed address must answer or leave the list, but at least this one does not: " + in.describeSilenceLocked(founder)
+		return health.NoCluster, "every listed address must answer or leave the list, but at least this one does not: " + in.describeSilenceLocked(founder)
 	default:
-		return peer.Printable(cmp.Or(r.Waiting, in.obstacleLocked(), "the instances are agreeing on it"))
+		return health.NoCluster, peer.Printable(cmp.Or(r.Waiting, in.obstacleLocked(), "the instances are agreeing on it"))
 	}
 }
 
-// joinReasonLocked says what an instance with Join waits for.
-func (in *Instance) joinReasonLocked() string {
+// joinObstacleLocked says what an instance with Join waits for.
+func (in *Instance) joinObstacleLocked() (health.Cause, string) {
 	if in.following.quiet(in.Uptime()) < in.silenceLimit() {
-		return "the voters may be electing a leader"
+		return health.NoLeader, "the voters may be electing a leader"
 	}
 	silent := ""
 	for _, address := range in.list.addresses {
 		if r, c := in.reportFromLocked(address), in.contacts[address]; r != nil && r.Waiting != "" {
-			return peer.Printable(r.Waiting)
+			return health.NoCluster, peer.Printable(r.Waiting)
 		} else if r == nil && c != nil && c.err != nil && silent == "" {
 			silent = ". No answer from " + in.describeSilenceLocked(address)
 		}
 	}
-	return "Join is set, so this instance founds none. If there is no cluster yet, or most of its voters have ended, start one instance without Join" + silent
+	return health.NoFounder, "Join is set, so this instance founds none. " + health.JoinAdvice + silent
 }

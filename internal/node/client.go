@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/client"
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
@@ -60,7 +61,10 @@ func (c *Client) Leader() uint64 {
 	return leader
 }
 
-func (c *Client) addStatus(s *locktype.Status) { c.AddStatus(s) }
+func (c *Client) addStatus(s *locktype.Status) health.Report {
+	c.AddStatus(s)
+	return health.Assess(c.Observe())
+}
 
 func (c *Client) addStats(s *locktype.Stats) {
 	c.AddStats(s)

@@ -5,6 +5,7 @@ import (
 	"maps"
 
 	"github.com/quorumlock/quorumlock/internal/client"
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/cluster/members"
 	"github.com/quorumlock/quorumlock/internal/discovery"
 	"github.com/quorumlock/quorumlock/internal/link"
@@ -24,6 +25,7 @@ type hostedReplica struct {
 func openHosted(c Config, cfg discovery.ReplicaConfig, open Opener) (discovery.Replica, error) {
 	own := Config{Process: c.Process, Grace: c.Grace, claimsFrom: cfg.ClaimsFrom, guardLink: cfg.GuardLink, maxRemoteTTL: c.Process.MaxRemoteTTL()}
 	own.Process.ReplicaID, own.Process.Log, own.Process.Scheduling = cfg.Engine.ReplicaID, cfg.Engine.Logger, c.Process.Scheduling.Fresh()
+	own.Process.NameOfReplica = cfg.NameOfReplica
 	n, r, err := startReplica(own, cfg.Engine, open, cfg.Restore)
 	if err != nil {
 		return nil, err
@@ -37,13 +39,13 @@ func (h *hostedReplica) RaftState() discovery.RaftState {
 	return discovery.RaftState{Ready: m.IsReady(), Quorum: m.AllGroupsInContact(), Leader: h.Leader(), Voters: maps.Clone(h.local.Engine(shard.FirstGroup).Members())}
 }
 
-func (h *hostedReplica) Status() locktype.Status          { return h.node.roleStatus() }
-func (h *hostedReplica) Voters() []locktype.ReplicaHealth { return h.Monitor.Voters() }
-func (h *hostedReplica) Roster() *members.Roster          { return h.Replica.Roster }
-func (h *hostedReplica) SetNewcomers(ids []uint64)        { h.Monitor.Newcomers.Set(ids) }
-func (h *hostedReplica) Drain(ctx context.Context) error  { return h.leave(ctx, h.fast.Drain) }
-func (h *hostedReplica) Stopped() <-chan struct{}         { return h.local.Ctx.Done() }
-func (h *hostedReplica) Err() error                       { return h.local.Err() }
+func (h *hostedReplica) Status() (locktype.Status, health.Report) { return h.node.roleStatus() }
+func (h *hostedReplica) Voters() []locktype.ReplicaHealth         { return h.Monitor.Voters() }
+func (h *hostedReplica) Roster() *members.Roster                  { return h.Replica.Roster }
+func (h *hostedReplica) SetNewcomers(ids []uint64)                { h.Monitor.Newcomers.Set(ids) }
+func (h *hostedReplica) Drain(ctx context.Context) error          { return h.leave(ctx, h.fast.Drain) }
+func (h *hostedReplica) Stopped() <-chan struct{}                 { return h.local.Ctx.Done() }
+func (h *hostedReplica) Err() error                               { return h.local.Err() }
 
 func (h *hostedReplica) Serve(ctx context.Context, caller *link.Caller, s link.Stream) error {
 	return h.Server.Serve(ctx, caller, s)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/client"
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/fast"
@@ -53,7 +54,7 @@ func OpenInstance(c Config, discover func(context.Context) ([]string, error), en
 	in := &Instance{&Client{cl.Client, fastTier}, d, former}
 	n := newNode(cl.Manager.Manager, fastTier, staleReader{fastTier, in}, c.Tracer, in)
 	cl.Manager.Go(former.run)
-	cl.Start(fastTier.ExpireSessions)
+	cl.Start(fastTier.ExpireSessions, d.AssessClient)
 	d.Start()
 	return n, nil
 }
@@ -101,7 +102,7 @@ func (in *Instance) Shutdown(ctx context.Context) error {
 // Close stops the client and the hosted replica at once.
 func (in *Instance) Close() error { return errors.Join(in.Client.Close(), in.discovery.Close()) }
 
-func (in *Instance) addStatus(s *locktype.Status) {
-	in.Client.addStatus(s)
-	in.discovery.AddStatus(s)
+func (in *Instance) addStatus(s *locktype.Status) health.Report {
+	in.AddStatus(s)
+	return in.discovery.AddStatus(s, in.Observe())
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery"
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/link"
@@ -48,7 +49,7 @@ type Role interface {
 	// Leader returns the leader of the first of the cluster's Raft groups, as far as this process knows.
 	Leader() uint64
 
-	addStatus(s *locktype.Status)
+	addStatus(s *locktype.Status) health.Report
 	addStats(s *locktype.Stats)
 }
 
@@ -123,10 +124,15 @@ func (n *Node) Client() (*Client, bool) {
 
 // Status collects the status of all parts.
 func (n *Node) Status() locktype.Status {
-	s := n.roleStatus()
-	cannotLock := []locktype.HealthLevel{locktype.HealthStarting, locktype.HealthNoMajority, locktype.HealthFailed}
-	s.Ready = n.manager.IsReady() && !slices.Contains(cannotLock, s.Health.Level)
-	if slices.Contains([]locktype.HealthLevel{locktype.HealthDegraded, locktype.HealthCritical, locktype.HealthNoMajority}, s.Health.Level) {
+	s, _ := n.Diagnose()
+	return s
+}
+
+// Diagnose is like Status, and also returns the cause of the health.
+func (n *Node) Diagnose() (locktype.Status, health.Report) {
+	s, report := n.roleStatus()
+	s.Ready = n.manager.IsReady() && report.CanLock()
+	if report.Cause == health.VotersMissing || report.Level == locktype.HealthNoMajority {
 		s.Warnings = slices.Insert(s.Warnings, 0, s.Health.String())
 	}
 	s.SchedulingDelay = n.manager.Scheduling.Delays().Median()
@@ -136,16 +142,16 @@ func (n *Node) Status() locktype.Status {
 	s.Warnings = append(s.Warnings, n.warnings.list()...)
 	n.fastTier.AddStatus(&s)
 	fillDeprecated(&s)
-	return s
+	return s, report
 }
 
 // roleStatus returns the status of the session manager and the role, without what Status derives from it or says of the
 // whole process.
-func (n *Node) roleStatus() locktype.Status {
-	var s locktype.Status
+func (n *Node) roleStatus() (s locktype.Status, report health.Report) {
 	n.manager.AddStatus(&s)
-	n.role.addStatus(&s)
-	return s
+	report = n.role.addStatus(&s)
+	s.Health = report.Health
+	return s, report
 }
 
 // fillDeprecated derives the deprecated fields from Groups and Voters.

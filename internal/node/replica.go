@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
 	"github.com/quorumlock/quorumlock/internal/cluster/members"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
@@ -125,16 +126,22 @@ func (r *Replica) joinInBackground(engineCfg replica.Config) error {
 	}
 	lr.Goroutines.Go(func() {
 		if err := join(); err != nil && lr.Err() == nil {
-			lr.Log.Error("this replica has failed", "err", err)
-			lr.Manager.Fail(err)
+			r.fail(err)
 		}
 	})
 	return nil
 }
 
+func (r *Replica) fail(err error) {
+	if r.deployment != raft.WithDiscover { // an instance outlives its replica, and reports the failure itself
+		r.local.Log.Error("this replica has failed", "err", err)
+	}
+	r.local.Manager.Fail(err)
+}
+
 func (r *Replica) openEngine(engineCfg replica.Config) (raft.Host, raft.Identity, error) {
 	return r.open(engineCfg, r.local.Machines(), raft.Events{
-		OnLeaderChange: r.onLeader, OnFailure: r.local.Manager.Fail, OnMembershipChange: r.Roster.OnMembers, OnPeerLeft: r.Roster.OnLeaveNotice,
+		OnLeaderChange: r.onLeader, OnFailure: r.fail, OnMembershipChange: r.Roster.OnMembers, OnPeerLeft: r.Roster.OnLeaveNotice,
 		OnStream: r.fast.Accept, OnLogSync: r.onSynced, Admit: r.Roster.Admit, OnNoQuorum: r.Monitor.OnNoQuorum,
 		Ready: r.local.Manager.IsReady,
 	})
@@ -253,8 +260,8 @@ func (r *Replica) Leader() uint64 {
 	return leader
 }
 
-func (r *Replica) addStatus(s *locktype.Status) {
-	r.Monitor.AddStatus(s)
+func (r *Replica) addStatus(s *locktype.Status) health.Report {
+	report := r.Monitor.AddStatus(s)
 	r.Roster.AddStatus(s)
 	s.Groups, s.Warnings = r.local.GroupStatus(), append(s.Warnings, r.local.JobWarnings()...)
 	s.ClusterID = protocol.FormatID(r.local.ClusterIdentity().ID)
@@ -264,6 +271,7 @@ func (r *Replica) addStatus(s *locktype.Status) {
 	if r.certificateBlocksHealing() {
 		s.Warnings = append(s.Warnings, certificateWarning)
 	}
+	return report
 }
 
 func (r *Replica) addStats(s *locktype.Stats) {

@@ -1,37 +1,18 @@
 package health
 
 import (
+	"log/slog"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Source is the replica or client whose health LogChanges polls.
-type Source interface {
-	// Poll returns the current health.
-	Poll() locktype.Health
-	// WarnNoQuorum logs that no lock can be acquired.
-	WarnNoQuorum(h *locktype.Health)
-	// OnQuorum is called after each poll that found a quorum, once this process has finished starting.
-	OnQuorum()
-}
-
-// LogChanges polls source until the node stops. It logs each voter that becomes unreachable or recovers, and warns at
-// growing intervals while there is no quorum.
-func LogChanges(e *proc.Env, source Source) {
-	logLoop(e, source, func(d time.Duration) bool { return e.Sleep(d) })
-}
-
-// LogChangesAndSampleDelay is like LogChanges, but also measures the process's CPU scheduling delay at each poll. A
-// client (a node without a replica) uses it, so that it needs no separate timer for that measurement.
-func LogChangesAndSampleDelay(e *proc.Env, source Source) {
-	logLoop(e, source, e.SleepAndSampleSparsely)
-}
-
-// logLoop implements LogChanges. sleep waits between polls, and returns false once the node has stopped.
-func logLoop(e *proc.Env, source Source, sleep func(time.Duration) bool) {
+// LogChanges polls until sleep reports that the node has stopped. It logs each voter that becomes unreachable or
+// recovers, and calls warn at growing intervals while there is no quorum.
+func LogChanges(e *proc.Env, sleep func(time.Duration) bool, poll func() Report, warn func(Report)) {
 	unreachableTimeout := e.UnreachableTimeout()
 	lost := make(map[uint64]bool)
 	warnBackoff, nextWarning := backoff.Exponential{Min: unreachableTimeout, Max: 10 * time.Minute}, time.Duration(0)
@@ -39,10 +20,10 @@ func logLoop(e *proc.Env, source Source, sleep func(time.Duration) bool) {
 		if e.Uptime()-before > unreachableTimeout && !e.Sleep(e.ElectionTimeout) { // the process was suspended; give the peers time to make contact
 			return
 		}
-		h := source.Poll()
-		if h.Level == locktype.HealthNoMajority || h.Level == locktype.HealthStarting && h.Voters == 0 && e.Uptime() >= unreachableTimeout {
+		h := poll()
+		if h.Level == locktype.HealthNoMajority || h.Level == locktype.HealthStarting && h.Voters == 0 && h.deployment != raft.WithDiscover && e.Uptime() >= unreachableTimeout {
 			if e.Uptime() >= nextWarning {
-				source.WarnNoQuorum(&h)
+				warn(h)
 				nextWarning = e.Uptime() + warnBackoff.Next()
 			}
 			continue
@@ -64,6 +45,10 @@ func logLoop(e *proc.Env, source Source, sleep func(time.Duration) bool) {
 			}
 			lost[r.ID] = !r.Reachable
 		}
-		source.OnQuorum()
 	}
+}
+
+// WarnNoQuorum logs that no lock can be acquired.
+func WarnNoQuorum(log *slog.Logger, r Report) {
+	log.Warn("nothing can be locked", "health", r.String(), "next_step", r.NextStep())
 }

@@ -2,9 +2,6 @@ package members
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -65,17 +62,12 @@ func (d *DelayMonitor) RecordSync(took time.Duration) {
 // SlowerThanPeer changes. SleepAndSample measures the scheduling delay as it sleeps. The loop samples infrequently
 // while delays are low, because each sample wakes an idle replica.
 func (d *DelayMonitor) run(onChange func(slow bool)) {
-	const reportWakeups = 4 // goroutine wakeups that deliver a report; under CPU starvation, Slack allows time for each
 	var diskStall time.Duration
 	for interval := d.UnreachableTimeout() / 6; d.SleepAndSample(interval); {
-		before := diskStall
-		diskStall = d.diskStall()
+		before, lag := diskStall, d.lag()
+		diskStall = d.diskStall(lag)
 		d.logStall(before, diskStall)
-		peers := d.local.Lag().Delays // the peers' latest reports, as the Raft host received them
-		maps.DeleteFunc(peers, func(id uint64, r raft.DelayReport) bool {
-			return id == d.ReplicaID() || r.Age > 2*d.UnreachableTimeout()+d.Scheduling.Slack(reportWakeups)
-		})
-		report, changed := d.observe(d.Scheduling.Delays(), peers, interval, d.Uptime())
+		report, changed := d.observe(d.Scheduling.Delays(), lag.Delays, interval, d.Uptime())
 		report.Stall = diskStall
 		report.ReadStall = d.probe.timeStarvedOfCPU() // how long linearizable reads have failed for lack of CPU
 		d.local.Host().ReportDelays(report)
@@ -211,24 +203,4 @@ func (d *DelayMonitor) Local() raft.Delays {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.medians
-}
-
-// peerStallError returns an error if the peer's latest report says that it is running but cannot serve requests.
-func (d *DelayMonitor) peerStallError(id uint64) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return stallError(d.peers[id].Delays)
-}
-
-var errStarved = errors.New("it is starved of CPU")
-
-// stallError returns an error if the report shows a stalled disk or stalled reads.
-func stallError(d raft.Delays) error {
-	switch {
-	case d.Stall > 0:
-		return fmt.Errorf("its disk is stalled: a write has not completed for %v", roundStall(d.Stall))
-	case d.ReadStall > 0:
-		return fmt.Errorf("%w, and has served no read for %v", errStarved, roundStall(d.ReadStall))
-	}
-	return nil
 }

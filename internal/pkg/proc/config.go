@@ -19,7 +19,8 @@ type Config struct {
 	ElectionTimeout time.Duration
 	MaxLevel        byte // the highest feature level (version of the log format) that this process supports
 
-	Discovery DiscoveryTimes
+	Discovery     DiscoveryTimes
+	NameOfReplica func(id uint64) string // names the instance that hosts a replica, if that is known; nil without Discover
 
 	Log        *slog.Logger
 	Clock      clock.Clock

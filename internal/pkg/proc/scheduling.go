@@ -24,6 +24,7 @@ type SchedulingMeter struct {
 	fakeDelay func() time.Duration // replaces each measurement in tests
 	slack     atomic.Int64         // nanoseconds added to a timeout per scheduling wait; 0 below StarvationThreshold
 	queueing  queueingProbe
+	quiet     bool // see Fresh
 
 	mu          sync.Mutex    // guards the fields below; no other lock is acquired under it
 	filter      DelayFilter   // the last three scheduling delays
@@ -39,8 +40,10 @@ func NewSchedulingMeter(fakeDelay func() time.Duration) *SchedulingMeter {
 	return &SchedulingMeter{fakeDelay: fakeDelay}
 }
 
-// Fresh returns another meter that measures in the same way.
-func (m *SchedulingMeter) Fresh() *SchedulingMeter { return NewSchedulingMeter(m.fakeDelay) }
+// Fresh returns another meter of the same process. It leaves the log to m.
+func (m *SchedulingMeter) Fresh() *SchedulingMeter {
+	return &SchedulingMeter{fakeDelay: m.fakeDelay, quiet: true}
+}
 
 // SleepAndSample sleeps for about d and takes one sample of the scheduling delay. It reports false if the node has
 // stopped.
@@ -61,6 +64,7 @@ func (e *Env) sleepAndSample(d time.Duration, maxTimers int) bool {
 		return false
 	}
 	switch delay, changed := m.record(late, m.measureYield(), d, e.SustainTime()); {
+	case m.quiet:
 	case changed && m.SustainedDelay() > 0:
 		e.Log.Warn("this process is starved of CPU: bound its busy goroutines, or give it more CPU", "delay", RoundForDisplay(delay))
 	case changed:

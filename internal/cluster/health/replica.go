@@ -1,0 +1,135 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// A Replica is what only a replica observes.
+type Replica struct {
+	ID              uint64
+	Address, Dir    string
+	Uptime          time.Duration
+	ElectionTimeout time.Duration
+	NameOf          func(replica uint64) string // names the instance that hosts it; may be nil, or return ""
+
+	raft.Observation
+	ObservedAt time.Time // of that snapshot, which is old while the disk hangs
+	raft.Lag             // with only the recent reports of others
+
+	ReadStall  time.Duration    // how long its reads have been failing for lack of CPU
+	Rejecting  bool             // it rejects its remote callers for lack of a quorum
+	Unanswered bool             // a call has just found no quorum
+	GraceLeft  time.Duration    // of a cluster that has a leader
+	Wait       *raft.Wait       // why it is no voter yet, with Options.Peers
+	Lost       *raft.LostQuorum // what a search of those addresses has found
+}
+
+func (p *Replica) assess(o *Observation) Report {
+	r := p.assessQuorum(o)
+	// Without a leader for two thirds of the timeout, a replica rejects its callers. A stalled disk has the same effect.
+	stallLimit := o.UnreachableTimeout * 2 / 3
+	if r.Level == locktype.HealthNoMajority {
+		stallLimit = p.ElectionTimeout
+	}
+	switch knowsVoters := r.Voters > 0; {
+	case o.Err != nil: // it no longer dials, so it sees no errors
+		r.markUnreachable(nil, func(v locktype.ReplicaHealth) bool { return v.ID == p.ID || v.LastContact.IsZero() })
+	case p.PendingWrite >= stallLimit:
+		r.set(locktype.HealthNoMajority, DiskStalled, DescribeStall(p.Dir, p.PendingWrite))
+		r.Since = o.Now.Add(-p.PendingWrite)
+		r.markUnreachable(stallError(raft.Delays{Stall: p.PendingWrite}), func(v locktype.ReplicaHealth) bool { return v.ID == p.ID })
+	case p.GraceLeft > 0:
+		r.set(locktype.HealthStarting, GracePeriod, describeGrace("another", p.GraceLeft.Truncate(time.Second)+time.Second))
+	case !knowsVoters && p.Wait == nil:
+		r.set(locktype.HealthStarting, NotAdded, p.describeNotAdded())
+	case !knowsVoters && p.Lost != nil:
+		r.set(locktype.HealthNoMajority, DisksLost, p.Wait.Reason+", but too few voters respond. "+recoveryAdvice(p.Lost))
+	case !knowsVoters && p.Wait.Lost != nil:
+		r.set(locktype.HealthNoMajority, DisksLost, p.Wait.Reason+". "+recoveryAdvice(p.Wait.Lost))
+	case !knowsVoters:
+		r.set(locktype.HealthStarting, Joining, p.Wait.Reason)
+	case r.Level == locktype.HealthNoMajority:
+		if o.Deployment != raft.WithDiscover && slices.ContainsFunc(r.Replicas, hasLostDisk) {
+			r.set(r.Level, DisksLost, r.Summary+". "+recoveryAdvice(&raft.LostQuorum{Dir: p.Dir}))
+		}
+	case p.Wait != nil:
+		r.set(locktype.HealthStarting, Joining, p.Wait.Reason+"; "+r.Summary)
+	}
+	return r
+}
+
+// assessQuorum returns the health that follows from the voters alone.
+func (p *Replica) assessQuorum(o *Observation) Report {
+	voters := Voters(o)
+	lost := slices.DeleteFunc(slices.Clone(voters), func(v locktype.ReplicaHealth) bool { return v.Reachable })
+	slices.SortStableFunc(lost, func(a, b locktype.ReplicaHealth) int { return a.LastContact.Compare(b.LastContact) })
+	tolerated := max(len(voters)-1, 0) / 2
+	r := Report{Health: locktype.Health{Replicas: voters, Voters: len(voters), Reachable: len(voters) - len(lost), Spare: max(tolerated-len(lost), 0)}}
+	silence := max(o.Silence, p.Contacts[p.ID].RoundTrip) // a response slower than the timeout counts as none
+	leaderless := p.Unanswered || silence >= o.UnreachableTimeout || p.Rejecting && !p.AwaitsSnapshot
+	suffix := describeSpare(r.Spare)
+	switch {
+	case !leaderless && (!o.Ready || p.Rejecting), r.Voters == 0:
+		r.Level, r.Cause, suffix = locktype.HealthStarting, Joining, ""
+	case len(lost) > tolerated && !leaderless && 2*countResponding(voters) > r.Voters: // locks are slow, but work
+		r.Level, r.Cause, r.Since, suffix = locktype.HealthCritical, VotersMissing, lost[tolerated].LastContact, ""
+	case len(lost) > tolerated:
+		r.Level, r.Cause, r.Since, suffix = locktype.HealthNoMajority, QuorumLost, lost[tolerated].LastContact, ""
+	case leaderless:
+		r.Level, r.Cause, r.Since, suffix = locktype.HealthNoMajority, NoLeader, o.Now.Add(-silence), ", but no leader answers"
+	case len(lost) == 0:
+		r.Level = locktype.HealthOK
+	case r.Spare > 0:
+		r.Level, r.Cause, r.Since = locktype.HealthDegraded, VotersMissing, lost[0].LastContact
+	default:
+		r.Level, r.Cause, r.Since = locktype.HealthCritical, VotersMissing, lost[tolerated-1].LastContact
+	}
+	r.Summary = fmt.Sprintf("%d of %d voters reachable%s", r.Reachable, r.Voters, suffix)
+	for _, v := range lost {
+		r.Summary += "; " + p.describeLost(v, o.Now)
+	}
+	return r
+}
+
+func describeSpare(spare int) string {
+	switch spare {
+	case 0:
+		return ", one more failure loses quorum"
+	case 1:
+		return ", the cluster tolerates one more failure"
+	}
+	return fmt.Sprintf(", the cluster tolerates %d more failures", spare)
+}
+
+func (p *Replica) describeLost(v locktype.ReplicaHealth, now time.Time) string {
+	text := fmt.Sprintf("replica %d at %s", v.ID, peer.Printable(v.Address))
+	if p.NameOf != nil {
+		text = cmp.Or(p.NameOf(v.ID), text)
+	}
+	switch ago := now.Sub(v.LastContact).Round(time.Second); {
+	case v.LastContact.IsZero() && v.Err == nil:
+		text += " not seen yet"
+	case !v.LastContact.IsZero() && ago > 0:
+		text += fmt.Sprintf(" unreachable for %v", ago)
+	}
+	if v.Err != nil {
+		text += ": " + peer.Printable(v.Err.Error())
+	}
+	return text
+}
+
+// DescribeStall describes a write to dir that hangs.
+func DescribeStall(dir string, pending time.Duration) string {
+	return fmt.Sprintf("the disk of this replica is stalled: a write to %s has not completed for %v", dir, roundStall(pending))
+}
+
+func describeGrace(which string, d time.Duration) string {
+	return fmt.Sprintf("a new cluster grants no locks for %s %v, in case an earlier cluster's leases are still running", which, d)
+}
