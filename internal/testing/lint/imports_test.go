@@ -35,6 +35,9 @@ var mayImport = map[string][]string{
 	"internal/engine/raftlog": {},
 	"internal/engine/memlog":  {"internal/engine/raft"},
 	"internal/engine/peer":    {"internal/engine/raft", "internal/pkg/backoff", "internal/pkg/hostport", "internal/typed"},
+	"internal/engine/datadir": {"internal/engine/peer", "internal/engine/raft", "internal/engine/raftlog", "internal/pkg/errs", "internal/pkg/hostport"},
+	"internal/engine/join":    {"internal/engine/datadir", "internal/engine/peer", "internal/engine/raft", "internal/pkg/hostport"},
+	"internal/engine/filter":  {"internal/engine/raft"},
 	"internal/engine/replica": {"internal/pkg/proc", "internal/engine/...", "internal/pkg/backoff", "internal/pkg/errs", "internal/pkg/hostport", "internal/pkg/logqueue"},
 
 	// The roles of a node.
@@ -47,7 +50,7 @@ var mayImport = map[string][]string{
 	"internal/cluster/local":     role("internal/session", "internal/protocol", "internal/engine/raft"),
 	"internal/cluster/members":   role("internal/cluster/local", "internal/cluster/health", "internal/protocol", "internal/engine/..."),
 	"internal/cluster/backup":    role("internal/cluster/local", "internal/session", "internal/engine/..."),
-	"internal/client":            role("internal/session", "internal/session/quota", "internal/protocol", "internal/protocol/mux", "internal/cluster/health", "internal/link"),
+	"internal/client":            role("internal/session", "internal/session/quota", "internal/protocol", "internal/protocol/mux", "internal/cluster/health", "internal/engine/raft", "internal/link"),
 	"internal/server/tenant":     role("internal/session/quota", "internal/protocol", "internal/cluster/local", "internal/link"),
 	"internal/lockservice":       role("internal/server/tenant", "internal/session", "internal/protocol", "internal/cluster/local", "internal/link"),
 	"internal/server":            role("internal/server/tenant", "internal/protocol", "internal/protocol/mux", "internal/cluster/local", "internal/engine/memlog", "internal/link"),
