@@ -1,0 +1,60 @@
+package discovery_test
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+)
+
+func diagnose(in *testcluster.Node) health.Report {
+	_, r := (*node.Node)(in.Node).Diagnose()
+	return r
+}
+
+func TestHealthThroughAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, log := testcluster.New(t, testcluster.Discover(0)), new(testenv.Lines)
+		for i := range 3 {
+			in := d.Schedule()
+			in.Options.Host, in.Options.Logger = fmt.Sprint("web-", i), log.Logger()
+			in.Start()
+		}
+		d.AwaitHealthy(time.Minute)
+		survivor, lost := d.Roles()
+		d.Crash(lost[0])
+		name := fmt.Sprintf("%s (%s)", lost[0].Options.Host, lost[0].Address)
+		survivor.AwaitSummary(quorumlock.HealthCritical, name+" unreachable")
+		d.Crash(lost[1])
+
+		added := d.Add(1)[0]
+		require.Equal(t, quorumlock.HealthStarting, diagnose(added).Level)
+		for _, in := range []*testcluster.Node{added, survivor} {
+			in.AwaitSummary(quorumlock.HealthNoMajority, "must answer or leave the list")
+			require.Contains(t, diagnose(in).NextStep(), "Restart instances that have crashed")
+		}
+
+		d.Delete(lost...)
+		survivor.AwaitSummary(quorumlock.HealthStarting, "a new cluster grants no locks")
+		added.AwaitSummary(quorumlock.HealthStarting, "a new cluster grants no locks")
+		for end := time.Now().Add(quorumlock.DefaultSessionTTL + 5*time.Second); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+			for _, in := range d.Running() {
+				_, body := pollProbe(in, 0)
+				require.NotContains(t, body, "no majority")
+			}
+		}
+		requireProbePasses(survivor, 0)
+
+		require.Contains(t, log.String(), fmt.Sprintf("instance=%q", name))
+		require.Contains(t, log.String(), "nothing can be locked")
+		require.NotRegexp(t, `AddReplica|Options.Contacts|Restore a backup|locked" replica=`, log.String(), "that is for those who manage replicas")
+	})
+}
