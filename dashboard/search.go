@@ -153,34 +153,25 @@ func (h *handler) listByName(ctx context.Context, key pageKey, matches func(*quo
 		from = key.after
 	}
 	page = []api.Lock{}
-	var preceding []string // the last limit+1 names before the page
+	var preceding []string // the last limit names before the page
 	for info, err := range h.node.ListAfter(ctx, key.prefix, from) {
 		switch {
 		case err != nil:
 			return nil, "", "", err
 		case !matches(&info):
 		case info.Name <= key.after:
-			if preceding = append(preceding, info.Name); len(preceding) > key.limit+1 {
-				preceding = preceding[1:]
+			if preceding = append(preceding, info.Name); len(preceding) > key.limit {
+				previous, preceding = preceding[0], preceding[1:]
 			}
 		case len(page) == key.limit:
 			next = page[key.limit-1].Name
 			h.cursors.add(key, next)
-			return page, cmp.Or(previous, previousCursor(preceding, key.limit)), next, nil
+			return page, previous, next, nil
 		default:
 			page = append(page, toAPILock(info, 0 /* firstWaiter */, maxWaitersShown))
 		}
 	}
-	return page, cmp.Or(previous, previousCursor(preceding, key.limit)), "", nil
-}
-
-// previousCursor returns the "after" cursor of the previous page, given the names that precede the current page. It
-// returns "" if the previous page is the first.
-func previousCursor(preceding []string, limit int) string {
-	if len(preceding) <= limit {
-		return ""
-	}
-	return preceding[len(preceding)-limit-1]
+	return page, previous, "", nil
 }
 
 // scanLocks calls visit once for every lock with the prefix, in no particular order.

@@ -120,9 +120,6 @@ func toAPIMemberChanges(s quorumlock.Status, names map[uint64]string) (all []api
 }
 
 // toAPILock converts a lock to its API form, with at most maxWaiters waiters, starting at queue position firstWaiter.
-// In a holder or a waiter, Hold is the ID of the lock request, and Names lists all locks of a request for several. The
-// field Replica identifies the requesting process. It holds a replica ID, or a client number if the process runs no
-// replica.
 func toAPILock(info quorumlock.LockInfo, firstWaiter, maxWaiters int) api.Lock {
 	v := api.Lock{
 		Name:  info.Name,

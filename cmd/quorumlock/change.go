@@ -164,7 +164,9 @@ func (t *tool) performAction(ctx context.Context, a adminAction, fields map[stri
 	for lastProgress := ""; ; {
 		// The dashboard sets either result.Done, to the name of the completed action, or result.Waiting, to its progress.
 		var result api.Done
-		if err := t.dashboardAPI.tryEach(ctx, func(u *url.URL) error { return t.dashboardAPI.postAction(ctx, u, a.path, body, &result) }); err != nil {
+		if err := t.dashboardAPI.tryEach(ctx, func(u *url.URL) error {
+			return t.dashboardAPI.call(ctx, http.MethodPost, u, a.path, nil /* query */, "application/json", bytes.NewReader(body), &result)
+		}); err != nil {
 			if lastProgress != "" {
 				err = fmt.Errorf("%w (%s)", err, lastProgress)
 			}
@@ -192,17 +194,6 @@ func progressMessage(waiting string) string {
 	return progress
 }
 
-// postAction posts an action to one dashboard and decodes the response.
-func (dc *dashboardClient) postAction(ctx context.Context, base *url.URL, action string, body []byte, into any) error {
-	ctx, cancel := context.WithTimeout(ctx, dc.timeout)
-	defer cancel()
-	resp, err := dc.send(ctx, http.MethodPost, base, action, nil /* query */, "application/json", bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	return dc.decode(base, resp, into)
-}
-
 // readMembers fetches cluster.json. It fails if the responding replica does not know the members yet.
 func (t *tool) readMembers(ctx context.Context, c *api.Cluster) error {
 	if err := t.dashboardAPI.get(ctx, "cluster.json", nil /* query */, c); err != nil {
@@ -210,7 +201,7 @@ func (t *tool) readMembers(ctx context.Context, c *api.Cluster) error {
 	}
 	if lacksID(c) {
 		t.dashboardAPI.stale.Store(false) // no stale data is printed, so suppress the warning
-		return fmt.Errorf("the replica that answered has no id yet, and knows no members: %s", c.Detail)
+		return fmt.Errorf("%s has no id yet, and knows no members: %s", cmp.Or(c.InstanceName, "the replica that answered"), c.Detail)
 	}
 	normalizeCluster(c)
 	return nil

@@ -146,16 +146,17 @@ func truncate(text string) string {
 
 // getFrom fetches JSON from one dashboard and decodes it.
 func (dc *dashboardClient) getFrom(ctx context.Context, base *url.URL, path string, q url.Values, into any) error {
+	return dc.call(ctx, http.MethodGet, base, path, q, "" /* contentType */, nil /* body */, into)
+}
+
+// call is send with a timeout, and decodes the response.
+func (dc *dashboardClient) call(ctx context.Context, method string, base *url.URL, path string, q url.Values, contentType string, request io.Reader, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, dc.timeout)
 	defer cancel()
-	resp, err := dc.send(ctx, http.MethodGet, base, path, q, "" /* contentType */, nil /* body */)
+	resp, err := dc.send(ctx, method, base, path, q, contentType, request)
 	if err != nil {
 		return err
 	}
-	return dc.decode(base, resp, into)
-}
-
-func (dc *dashboardClient) decode(base *url.URL, resp *http.Response, into any) error {
 	defer func() { _ = resp.Body.Close() }()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
 	if err != nil {
