@@ -154,7 +154,7 @@ func lost(at string, one, other any) (all []string) {
 // says what there is.
 func TestJSONOnlyGrows(t *testing.T) {
 	const file = "../../docs/schema.json"
-	notes := comments(t, "../../dashboard/api/*.go", "../../locktype/backup.go", "../../backup.go", "../../internal/engine/replica/inspect.go", "*.go")
+	notes := comments(t, "../../dashboard/api/*.go", "../../locktype/backup.go", "../../backup.go", "../../internal/engine/datadir/inspect.go", "*.go")
 	defs := schema{}
 	for command, v := range printed {
 		defs[command] = described(t, reflect.TypeOf(v), notes, defs)
