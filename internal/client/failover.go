@@ -34,8 +34,6 @@ type retryPolicy interface {
 	delay(usual time.Duration, attempts int, noQuorum bool) time.Duration
 	// isFatal reports whether an error ends the attempts.
 	isFatal(err error) bool
-	// reportOutage receives the best explanation so far of why there is no link.
-	reportOutage(summary string)
 }
 
 // firstConnectPolicy is the retryPolicy for the first link. No session is at stake, and a caller waits for the result.
@@ -57,9 +55,6 @@ func (p firstConnectPolicy) delay(usual time.Duration, _ int, _ bool) time.Durat
 func (firstConnectPolicy) isFatal(err error) bool {
 	return errors.Is(err, errs.ErrDenied) || err == errs.ErrTakenOver
 }
-
-// reportOutage does nothing, since the caller gets the cause in its error.
-func (firstConnectPolicy) reportOutage(string) {}
 
 // firstSlotLinkPolicy is the retryPolicy for a remote client's first link to a slot. After an owner's crash, every client that
 // calls its slots retries until the takeover. So the backoff grows fourfold, and more under overload.
@@ -121,8 +116,6 @@ func (p failoverPolicy) delay(usual time.Duration, attempts int, noQuorum bool) 
 }
 
 func (failoverPolicy) isFatal(error) bool { return false }
-
-func (p failoverPolicy) reportOutage(summary string) { p.conn.setOutage(summary) }
 
 // leaseLeft returns the time remaining on the shortest local lease. It is negative once that lease has expired.
 func (c *Conn) leaseLeft() time.Duration {

@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/session"
 )
 
 // A handshake describes how to establish a link to a server: the client dials, sends a hello, and verifies the server's
@@ -22,7 +23,7 @@ type handshake struct {
 	policy retryPolicy
 
 	previousLinkOutage string // the "no quorum" message that the replica of the previous link (connection) sent, if any
-	unreachableText    string // describes the outage to the user while the attempts get no response
+	unreachableText    string // describes an outage in which no attempt gets a response; "" for a first link
 }
 
 // An establishedLink is a link that has completed its handshake.
@@ -41,6 +42,11 @@ func (c *Conn) connect(ctx context.Context, h handshake) (establishedLink, error
 	if h.previousLinkOutage != "" {
 		cause, keepCauseUntil = noQuorumRejection(h.previousLinkOutage), assumedAddressCount
 	}
+	reportOutage := func(summary string) {
+		if h.unreachableText != "" { // for a first link, the caller gets the cause in its error
+			_ = c.manager.SetOutage(session.NewOutage(summary))
+		}
+	}
 	timeouts, warned := 0, false
 	retry := backoff.Exponential{Min: backoff.DefaultMin, Max: 4 * backoff.DefaultMax}
 	for attempts := 0; ; attempts++ {
@@ -58,13 +64,13 @@ func (c *Conn) connect(ctx context.Context, h handshake) (establishedLink, error
 			// Repeated timeouts make the policy allow more time, in case the network is slow. This replica responded in
 			// time, so the network is fast enough, and the count starts again.
 			timeouts = 0
-			h.policy.reportOutage(string(rejection))
+			reportOutage(string(rejection))
 		} else if attempts >= keepCauseUntil {
 			if cause == nil || ctx.Err() == nil { // an attempt that ctx cut short reveals no cause
 				cause = err
 			}
 			if attempts > 0 {
-				h.policy.reportOutage(fmt.Sprintf("%s: %v", h.unreachableText, cause))
+				reportOutage(fmt.Sprintf("%s: %v", h.unreachableText, cause))
 			}
 		}
 		delay := retry.Next()

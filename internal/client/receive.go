@@ -7,8 +7,8 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/locktype"
 )
 
 // receiveLoop passes each frame of a link (the connection to a server) to handle, until Receive or handle fails.
@@ -91,20 +91,11 @@ func (c *Conn) handleLeader(frame []byte) (leader protocol.LeaderNotice, err err
 	if err := protocol.ReadJSON(frame, &leader); err != nil || leader.Group < 0 || leader.Group >= len(m.Groups()) {
 		return leader, errors.Join(err, protocol.ErrMalformed)
 	}
-	c.setOutage(leader.Outage) // a text that names the unreachable replicas; empty while there is a quorum
+	_ = m.SetOutage(session.NewOutage(leader.Outage)) // a text that names the unreachable replicas; empty while there is a quorum
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	m.Groups()[leader.Group].SetLeaderLocked(leader.Replica, leader.Term)
 	return leader, nil
-}
-
-// setOutage records why the cluster cannot grant locks. An empty summary clears the outage.
-func (c *Conn) setOutage(summary string) {
-	var outage *locktype.NoQuorumError
-	if summary != "" {
-		outage = &locktype.NoQuorumError{Health: locktype.Health{Level: locktype.HealthNoMajority, Summary: summary}}
-	}
-	_ = c.manager.SetOutage(outage)
 }
 
 // noticeBuffers pools the buffers for decoding wire.Notices, the effects of applied log entries. The session manager

@@ -93,12 +93,14 @@ func (m *Manager) SetOutage(outage *locktype.NoQuorumError) (before *locktype.No
 
 // ExplainOutage records why an instance has no running cluster, or "" if it has one. That takes precedence over a
 // replica's report of the outage, since it says what to do.
-func (m *Manager) ExplainOutage(reason string) {
-	var outage *locktype.NoQuorumError
-	if reason != "" {
-		outage = &locktype.NoQuorumError{Health: locktype.Health{Level: locktype.HealthNoMajority, Summary: reason}}
+func (m *Manager) ExplainOutage(reason string) { m.explanation.Store(NewOutage(reason)) }
+
+// NewOutage returns the outage that summary describes, or nil if summary is empty.
+func NewOutage(summary string) *locktype.NoQuorumError {
+	if summary == "" {
+		return nil
 	}
-	m.explanation.Store(outage)
+	return &locktype.NoQuorumError{Health: locktype.Health{Level: locktype.HealthNoMajority, Summary: summary}}
 }
 
 // OutageSummary returns the summary of the recorded outage, or "".
