@@ -225,10 +225,14 @@ func (c *Client) serve(stream link.Stream, ended func(error)) {
 	silence, done := &silenceDetector{conn: c.mainConn}, make(chan struct{})
 	c.Manager.Goroutines.Go(func() { c.monitorLink(stream, silence, done) })
 	c.Manager.Goroutines.Go(func() {
-		err := receiveLoop(stream, func(frame []byte) error {
-			silence.onFrame(frame)
-			return c.handleFrame(frame)
-		})
+		var err error
+		for err == nil {
+			var frame []byte
+			if frame, err = stream.Receive(); err == nil {
+				silence.onFrame(frame)
+				err = c.handleFrame(frame)
+			}
+		}
 		if c.switcher.slow.Store(false); c.mainConn != nil {
 			c.mainConn.Close()
 		}

@@ -79,13 +79,10 @@ func (c *Conn) connect(ctx context.Context, h handshake) (establishedLink, error
 			c.log.Warn("no replica accepts this client yet: trying again", "err", cause)
 		}
 		// All clients of a replica that stops reconnect at once, hence the jitter.
-		timer := time.NewTimer(c.jitter.Around(h.policy.delay(delay, attempts, noQuorum)))
 		select {
-		case <-timer.C:
+		case <-time.After(c.jitter.Around(h.policy.delay(delay, attempts, noQuorum))):
 		case <-c.retryNow:
-			timer.Stop()
 		case <-ctx.Done():
-			timer.Stop()
 			return establishedLink{}, errs.WithContext(fmt.Errorf("%w: %w", errs.ErrNoQuorum, cause), ctx.Err())
 		}
 	}

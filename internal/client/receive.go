@@ -5,24 +5,10 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
-
-// receiveLoop passes each frame of a link (the connection to a server) to handle, until Receive or handle fails.
-func receiveLoop(stream link.Stream, handle func(frame []byte) error) error {
-	for {
-		frame, err := stream.Receive()
-		if err != nil {
-			return err
-		}
-		if err := handle(frame); err != nil {
-			return err
-		}
-	}
-}
 
 // handleFrame handles the frames that both kinds of server send: a replica, and the owner of a slot (a partition of the
 // in-memory fast tier).
