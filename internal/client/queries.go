@@ -212,21 +212,15 @@ func (c *Conn) deliverResponse(encoded []byte) error {
 // breaks, the listing resumes on the next link after the last name received.
 func (c *Conn) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
 	return func(yield func(locktype.LockInfo, error) bool) {
-		q, done := protocol.Query{Kind: protocol.QueryLocks, Prefix: prefix, After: after}, false
-		err := StreamQuery(ctx, c, func() *protocol.Query {
-			if done {
-				return nil
-			}
-			return &q
-		}, func(locks []locktype.LockInfo) bool {
-			done = len(locks) == 0 // an empty page marks the end of the list
+		q := &protocol.Query{Kind: protocol.QueryLocks, Prefix: prefix, After: after}
+		err := StreamQuery(ctx, c, func() *protocol.Query { return q }, func(locks []locktype.LockInfo) bool {
 			for _, l := range locks {
-				if done = !yield(l, nil); done {
-					break
+				if !yield(l, nil) {
+					return false
 				}
 				q.After = l.Name
 			}
-			return !done
+			return len(locks) > 0 // an empty page marks the end of the list
 		})
 		if err != nil {
 			yield(locktype.LockInfo{}, err)
@@ -240,7 +234,7 @@ func (c *Conn) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[lo
 func (c *Conn) Watch(ctx context.Context, prefix string, yield func(locktype.Event, error) bool) {
 	started, stopped := false, false
 	err := StreamQuery(ctx, c, func() *protocol.Query {
-		if stopped || started && !yield(locktype.Event{Kind: locktype.EventMissed}, nil) {
+		if started && !yield(locktype.Event{Kind: locktype.EventMissed}, nil) {
 			stopped = true
 			return nil
 		}

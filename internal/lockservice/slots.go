@@ -51,9 +51,6 @@ type SlotCall struct {
 // Next returns the query to send, or nil to stop. It is called again whenever the link (connection) to the owner
 // closes. linked reports whether there is a link now.
 func (c *SlotCall) Next(linked bool) *protocol.Query {
-	if c.response != nil {
-		return nil
-	}
 	srv, s, q := c.srv, c.session, &c.query
 	// The session may have ended while the slot had no owner. Only numbered sessions (whose callers number their lock
 	// requests) are checked, since the caller of an unnumbered session need not renew it while waiting.
