@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
 const (
@@ -30,11 +31,11 @@ type outbox struct {
 
 	mu      sync.Mutex // guards the fields below; never held during a write
 	queue   [][]byte
-	backlog int           // bytes in queue
-	drained chan struct{} // closed when queue is emptied; nil if there are no waiters
-	sent    uint64        // total bytes passed to Send
-	acked   uint64        // bytes that the peer is known to have read
-	writing bool          // a goroutine is writing to the connection
+	backlog int            // bytes in queue
+	drained proc.Broadcast // notified when queue is emptied
+	sent    uint64         // total bytes passed to Send
+	acked   uint64         // bytes that the peer is known to have read
+	writing bool           // a goroutine is writing to the connection
 	closed  bool
 }
 
@@ -103,10 +104,7 @@ func (o *outbox) writeLocked(frames ...[]byte) (err error) {
 // takeLocked empties the queue, wakes the waiters and returns the frames. The caller must hold o.mu.
 func (o *outbox) takeLocked() (frames [][]byte) {
 	frames, o.queue, o.backlog = o.queue, nil, 0
-	if o.drained != nil {
-		close(o.drained)
-		o.drained = nil
-	}
+	o.drained.Notify()
 	return frames
 }
 
@@ -121,10 +119,7 @@ func (o *outbox) awaitCapacity(ctx context.Context) bool {
 		o.mu.Unlock()
 		return true
 	}
-	if o.drained == nil {
-		o.drained = make(chan struct{})
-	}
-	drained := o.drained
+	drained := o.drained.Wait()
 	o.mu.Unlock()
 	select {
 	case <-drained: // do not check again, so that a busy link cannot starve a waiter

@@ -43,10 +43,7 @@ func (m *RemoteManager) BeginIncarnation(client sessions.ID, lastBatch uint64) {
 		// reply) and acquires. Reset their counts of canceled commands, and restart the batch numbers.
 		p.urgent, p.calls, p.acquires, p.withdrawnCalls, p.withdrawnAcquires, p.lastBatch = nil, nil, nil, 0, 0, 0
 		p.urgentApplied, p.urgentBatched = p.urgentEnqueued, p.urgentEnqueued
-		if p.progress != nil {
-			close(p.progress)
-			p.progress = nil
-		}
+		p.progress.Notify()
 	}
 	m.self = client
 	m.InitSequencesLocked(lastBatch)

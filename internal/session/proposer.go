@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -42,7 +43,7 @@ type proposer struct {
 	// Running counts of the urgent commands that were enqueued, put in a batch, and applied. Group.Flush waits until
 	// urgentApplied reaches flushTarget.
 	urgentEnqueued, urgentBatched, urgentApplied, flushTarget uint64
-	progress                                                  chan struct{} // closed when a batch is acknowledged; nil unless Flush waits
+	progress                                                  proc.Broadcast // notified when a batch is acknowledged
 }
 
 func (p *proposer) init(wakeSender func(), isWithdrawn func(*wire.Command) bool) {
@@ -184,10 +185,7 @@ func (p *proposer) ack(number uint64) {
 			p.spareBatch = b
 		}
 		p.urgentApplied = max(p.urgentApplied, b.urgentThrough)
-		if p.progress != nil {
-			close(p.progress)
-			p.progress = nil
-		}
+		p.progress.Notify()
 		if p.onAck != nil {
 			p.onAck(b)
 		}

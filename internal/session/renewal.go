@@ -14,11 +14,11 @@ import (
 // a sequence number. The tracker records the time just before each is sent, since a session's local lease (the time for
 // which this process may use its locks) counts from then.
 type renewalTracker struct {
-	last              uint64        // number of the last renewal created
-	sent              []renewal     // unacknowledged renewals, oldest first; at most maxUnackedRenewals
-	acked             uint64        // number of the last renewal acknowledged
-	lastAckedSendTime time.Duration // send time of the last acknowledged renewal
-	nextAck           chan struct{} // closed at the next acknowledgement; nil unless that is awaited
+	last              uint64         // number of the last renewal created
+	sent              []renewal      // unacknowledged renewals, oldest first; at most maxUnackedRenewals
+	acked             uint64         // number of the last renewal acknowledged
+	lastAckedSendTime time.Duration  // send time of the last acknowledged renewal
+	nextAck           proc.Broadcast // notified of each acknowledgement
 
 	// A renewal that was sent before this time does not extend the local leases. Extending them loops over all
 	// sessions, so it must not happen too often.
@@ -51,10 +51,7 @@ func (t *renewalTracker) ack(number uint64) bool {
 	}
 	t.acked, t.lastAckedSendTime = number, t.sent[i].at
 	t.sent = slices.Delete(t.sent, 0, i+1)
-	if t.nextAck != nil {
-		close(t.nextAck)
-		t.nextAck = nil
-	}
+	t.nextAck.Notify()
 	return true
 }
 
@@ -102,8 +99,7 @@ func (m *Manager) nextRenewals() (wait time.Duration, due []*Group) {
 		}
 		switch {
 		case left <= 0:
-			g.renewals.nextAck = make(chan struct{})
-			g.pendingRenewal = g.renewals.nextAck
+			g.pendingRenewal = g.renewals.nextAck.Wait()
 			due = append(due, g)
 		case wait < 0 || left < wait:
 			wait = left

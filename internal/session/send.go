@@ -309,20 +309,10 @@ func (g *Group) mayBeInFlight(sent time.Duration) bool {
 // ctx ended. A later read then sees them. All such commands go through the urgent queue.
 func (g *Group) Flush(ctx context.Context) error {
 	m, p := g.manager, &g.proposer
-	for target, first := uint64(0), true; ; first = false {
-		m.Mu.Lock()
-		if first {
-			target = p.flushTarget
-		}
-		flushed := p.urgentApplied >= target
-		if !flushed && p.progress == nil {
-			p.progress = make(chan struct{})
-		}
-		progress := p.progress
+	m.Mu.Lock()
+	for target := p.flushTarget; p.urgentApplied < target; {
+		progress := p.progress.Wait()
 		m.Mu.Unlock()
-		if flushed {
-			return nil
-		}
 		select {
 		case <-progress:
 		case <-m.Ctx.Done():
@@ -330,7 +320,10 @@ func (g *Group) Flush(ctx context.Context) error {
 		case <-ctx.Done():
 			return g.NoResponseError(ctx.Err())
 		}
+		m.Mu.Lock()
 	}
+	m.Mu.Unlock()
+	return nil
 }
 
 // Flush flushes all groups.
