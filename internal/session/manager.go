@@ -153,13 +153,18 @@ func (m *Manager) awaitStart(ctx context.Context) error {
 	if m.Started() {
 		return nil
 	}
+	return m.await(ctx, m.started, m.groups...)
+}
+
+// await waits until done is closed, the manager stops or ctx ends. groups are those whose response is awaited.
+func (m *Manager) await(ctx context.Context, done <-chan struct{}, groups ...*Group) error {
 	select {
-	case <-m.started:
+	case <-done:
 		return nil
 	case <-m.Ctx.Done():
 		return m.Err()
 	case <-ctx.Done():
-		return m.NoResponseError(ctx.Err())
+		return noResponseError(ctx.Err(), groups)
 	}
 }
 
@@ -182,12 +187,8 @@ func (m *Manager) Ready(ctx context.Context) error {
 		return err
 	}
 	for _, g := range m.groups {
-		select {
-		case <-g.ready:
-		case <-m.Ctx.Done():
-			return m.Err()
-		case <-ctx.Done():
-			return g.NoResponseError(ctx.Err())
+		if err := m.await(ctx, g.ready, g); err != nil {
+			return err
 		}
 	}
 	return m.Err()

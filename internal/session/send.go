@@ -313,12 +313,8 @@ func (g *Group) Flush(ctx context.Context) error {
 	for target := p.flushTarget; p.urgentApplied < target; {
 		progress := p.progress.Wait()
 		m.Mu.Unlock()
-		select {
-		case <-progress:
-		case <-m.Ctx.Done():
-			return m.Err()
-		case <-ctx.Done():
-			return g.NoResponseError(ctx.Err())
+		if err := m.await(ctx, progress, g); err != nil {
+			return err
 		}
 		m.Mu.Lock()
 	}

@@ -108,14 +108,7 @@ func (m *SlotManager) AssignID(id sessions.ID, owner uint64) {
 // AwaitID waits until the owner has enrolled the client. Only acquires may be sent earlier: the client could not tell
 // whether an earlier table has applied its first batch, and other commands must not be repeated.
 func (m *SlotManager) AwaitID(ctx context.Context) error {
-	select {
-	case <-m.group.registered:
-		return nil
-	case <-m.Ctx.Done():
-		return m.Err()
-	case <-ctx.Done():
-		return m.NoResponseError(ctx.Err())
-	}
+	return m.await(ctx, m.group.registered, m.group)
 }
 
 // Route implements Router. The application can get a child session from Hold.Session and acquire any name with it, so
