@@ -1,10 +1,10 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
@@ -126,7 +126,7 @@ func (h *Hold) Validate(ctx context.Context) error {
 		return err
 	}
 	if h.lockSetParts() != nil {
-		return h.validateParts(ctx)
+		return h.forEachPart(func(p *Hold) error { return p.Validate(ctx) })
 	}
 	held, err := h.session.manager.backend.Holds(ctx, h.ref())
 	if err != nil {
@@ -296,10 +296,7 @@ func (h *Hold) HandOver(ctx context.Context, to sessions.ID) error {
 	}
 	m := h.session.manager
 	info, err := m.backend.Describe(ctx, h.name)
-	if lost := h.Err(); lost != nil {
-		return lost
-	}
-	if err != nil {
+	if err := cmp.Or(h.Err(), err); err != nil {
 		return err
 	}
 	if len(h.names()) > 1 || h.Mode() != queue.Exclusive {
@@ -346,7 +343,10 @@ func (h *Hold) update(ctx context.Context, c wire.Command) error {
 		return err
 	}
 	if h.lockSetParts() != nil {
-		return h.updateParts(ctx, c)
+		if c.Op != wire.Publish {
+			return fmt.Errorf("%s %q: %w", c.Op, h.Names(), errs.ErrMode)
+		}
+		return h.forEachPart(func(p *Hold) error { return p.SetValue(ctx, c.Extras.Value) })
 	}
 	h.session.manager.Mu.Lock()
 	err := h.prepareUpdateLocked()
@@ -355,38 +355,14 @@ func (h *Hold) update(ctx context.Context, c wire.Command) error {
 		return err
 	}
 	err = h.session.group.Call(ctx, h.name, h.fillCommand(c))
-	if lost := h.Err(); lost != nil {
-		return lost
-	}
-	return err
+	return cmp.Or(h.Err(), err)
 }
 
-// validateParts implements Validate for a lock set.
-func (h *Hold) validateParts(ctx context.Context) error {
+// forEachPart calls f for the parts of a lock set until it fails. The end of the set takes precedence over that error.
+func (h *Hold) forEachPart(f func(*Hold) error) error {
 	for _, p := range h.lockSetParts() {
-		if err := p.Validate(ctx); err != nil {
-			if endErr := h.Err(); endErr != nil {
-				return endErr
-			}
-			return err
-		}
-	}
-	return h.Err()
-}
-
-// updateParts implements update for a lock set. Only Publish (SetValue) is supported.
-func (h *Hold) updateParts(ctx context.Context, c wire.Command) error {
-	if c.Op != wire.Publish {
-		return fmt.Errorf("%s %q: %w", c.Op, h.Names(), errs.ErrMode)
-	}
-	for _, p := range h.lockSetParts() {
-		each := c
-		each.Extras = &wire.Extras{Value: strings.Clone(c.Extras.Value)}
-		if err := p.update(ctx, each); err != nil {
-			if endErr := h.Err(); endErr != nil {
-				return endErr
-			}
-			return err
+		if err := f(p); err != nil {
+			return cmp.Or(h.Err(), err)
 		}
 	}
 	return h.Err()
