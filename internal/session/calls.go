@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -117,17 +118,11 @@ type Reply struct {
 // Call proposes a command that concerns name and waits for its result. If ctx ends first, a command that was already
 // sent may still take effect; an unsent one is dropped, unless it is a HandOver.
 func (g *Group) Call(ctx context.Context, name string, c wire.Command) error {
-	cause, err := g.callForCause(ctx, name, c)
+	r, err := g.CallWithReply(ctx, name, c)
 	if err != nil {
 		return err
 	}
-	return g.callError(name, c, cause)
-}
-
-// callForCause is like Call, but returns the reply's Cause instead of converting it to an error.
-func (g *Group) callForCause(ctx context.Context, name string, c wire.Command) (lockfsm.Cause, error) {
-	r, err := g.CallWithReply(ctx, name, c)
-	return r.Cause, err
+	return g.callError(name, c, r.Cause)
 }
 
 // CallWithReply is like Call, but returns the whole reply.
@@ -248,22 +243,15 @@ func (m *Manager) Evict(ctx context.Context, c wire.Command) error {
 		all.Go(func() { results[i] = g.Call(ctx, "", cmd) })
 	}
 	all.Wait()
-	var known bool
-	var notFound error
 	for _, err := range results {
-		switch {
-		case err == nil:
-			known = true
-		case errors.Is(err, errs.ErrNotHeld):
-			notFound = err
-		default:
+		if err != nil && !errors.Is(err, errs.ErrNotHeld) {
 			return err
 		}
 	}
-	if known {
+	if slices.Contains(results, nil) {
 		return nil
 	}
-	return notFound
+	return results[len(results)-1]
 }
 
 // errOutcomeUnknown fails a call that may have been applied and is not safe to repeat.

@@ -62,7 +62,7 @@ func (g *remoteGroup) reconcileClientSnapshot() {
 // RequestYield, which asks a lock's holder to release it, is always repeated. Both repeats are harmless. Other calls
 // are not repeated, since that could undo later changes by other processes.
 func (g *remoteGroup) resolveUncertainCallsLocked(state lockfsm.View, applied uint64) {
-	for number, pc := range g.calls.pending {
+	for _, pc := range g.calls.pending {
 		if pc.batch == 0 || pc.batch > applied {
 			continue
 		}
@@ -74,8 +74,7 @@ func (g *remoteGroup) resolveUncertainCallsLocked(state lockfsm.View, applied ui
 				g.proposer.enqueueCall(pc.command)
 			}
 		case wire.Resize, wire.ForgetJob:
-			pc.err = errOutcomeUnknown
-			g.calls.complete(number, Reply{})
+			g.calls.fail(pc, errOutcomeUnknown)
 		}
 	}
 }

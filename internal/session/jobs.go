@@ -45,11 +45,11 @@ func (m *Manager) proposeTick(ctx context.Context, job string, claim wire.Extras
 		return false, err
 	}
 	g := m.GroupOf(job)
-	cause, err := g.callForCause(ctx, job, wire.Command{Op: wire.ClaimTick, Name: job, Extras: &claim})
-	if err != nil || cause == lockfsm.CauseTickTaken {
+	r, err := g.CallWithReply(ctx, job, wire.Command{Op: wire.ClaimTick, Name: job, Extras: &claim})
+	if err != nil || r.Cause == lockfsm.CauseTickTaken {
 		return false, err
 	}
-	return cause == lockfsm.NoCause, g.callError(job, wire.Command{Op: wire.ClaimTick}, cause)
+	return r.Cause == lockfsm.NoCause, g.callError(job, wire.Command{Op: wire.ClaimTick}, r.Cause)
 }
 
 // warnIfTickAhead logs a warning, once for each tick, if a job's last tick is so far in the future that a clock must

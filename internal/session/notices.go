@@ -120,8 +120,7 @@ func (g *remoteGroup) handleDroppedLocked(id protocol.RequestID) {
 	case req != nil:
 		req.enqueueLocked()
 	case cause != nil:
-		pc.err = cause
-		g.calls.complete(id.Call, Reply{})
+		g.calls.fail(pc, cause)
 	default:
 		pc.batch = 0
 		g.proposer.enqueueCall(pc.command)
