@@ -117,6 +117,3 @@ func (s *Session) resumeExpiryLocked() {
 		s.timer.Reset(max(s.manager.nextLeaseCheck(s), time.Millisecond))
 	}
 }
-
-// onGrantLocked implements leasePolicy.
-func (m *SlotManager) onGrantLocked(s *Session) { s.resumeExpiryLocked() }

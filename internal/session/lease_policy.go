@@ -28,8 +28,6 @@ type leasePolicy interface {
 
 	// beforeSessionOpenLocked is called before the command that opens a session is enqueued.
 	beforeSessionOpenLocked(g *Group)
-	// onGrantLocked is called for each grant, before its caller wakes.
-	onGrantLocked(s *Session)
 	// logJeopardyLocked is called when half of a session's local lease has passed without a renewal.
 	logJeopardyLocked(s *Session, until time.Time)
 	// expiryCauseLocked explains why the local lease of s has run out.
@@ -46,7 +44,6 @@ func (ttlLease) leaseLengthLocked(ttl time.Duration) time.Duration     { return 
 func (ttlLease) renewalTTLLocked(shortest time.Duration) time.Duration { return shortest }
 func (ttlLease) onSnapshotLocked(g *Group, renewal uint64)             { g.renewals.ack(renewal) }
 func (ttlLease) beforeSessionOpenLocked(*Group)                        {}
-func (ttlLease) onGrantLocked(*Session)                                {}
 func (ttlLease) stopTimersLocked()                                     {}
 func (ttlLease) expiryCauseLocked(s *Session) error                    { return s.manager.OutageError() }
 

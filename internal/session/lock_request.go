@@ -198,7 +198,7 @@ func (lr *lockRequest) grantLocked(name string, token fencing.Token, mayCache bo
 		return
 	}
 	m := lr.session.manager
-	m.leasePolicy.onGrantLocked(lr.session.Session)
+	lr.session.resumeExpiryLocked()
 	m.stats.recordDequeued(lr)
 	m.stats.recordGrant(lr)
 	if m.quotas != nil && lr.mayWait {
