@@ -22,7 +22,7 @@ type machineDetails struct{ machine *machine.Machine }
 
 // heldError returns an error that describes the lock's current holders.
 func (s machineDetails) heldError(req *lockRequest, name string) error {
-	ownClaim := req.lookUpInState(s.machine.ViewLocked()) // req's place in the lock's queue, or nil if it has none
+	ownClaim := s.machine.ViewLocked().Claim(req.session.id, req.name, req.seq) // req's place in the lock's queue, or nil if it has none
 	return s.machine.RejectionLocked(ownClaim, name)
 }
 

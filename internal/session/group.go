@@ -83,7 +83,7 @@ func (g *Group) IsReady() bool { return proc.IsClosed(g.ready) }
 // Boot proposes the entry that registers this incarnation, until it is applied or the node closes.
 func (g *Group) Boot(commands []wire.Command) {
 	_ = g.proposeUntilApplied(g.registered, g.manager.sending.nonBatchBackoff, func(attempt context.Context) {
-		g.manager.backend.Propose(attempt, g.Index, g.manager.encode(wire.Entry{Commands: commands}))
+		g.manager.backend.Propose(attempt, g.Index, g.manager.encode(wire.OldestVersion, wire.Entry{Commands: commands}))
 	})
 }
 
@@ -100,7 +100,7 @@ func (g *Group) BootWithTokenFloor(floor fencing.Token) {
 // ProposeAtVersion makes one attempt to append an entry of this process, encoded in at least the given format version.
 // The attempt ends when the leader changes.
 func (g *Group) ProposeAtVersion(version byte, e wire.Entry) {
-	g.ProposeEncoded(g.manager.encodeVersion(version, e))
+	g.ProposeEncoded(g.manager.encode(version, e))
 }
 
 // ProposeCommands is like ProposeAtVersion, for commands that are not part of a batch.

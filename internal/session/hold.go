@@ -86,7 +86,7 @@ func (h *Hold) Context(parent context.Context) (ctx context.Context, cancel cont
 		return ended, func() {}
 	}
 	ctx, end := holdctx.With(parent, h)
-	canceler := &contextCanceler{end}
+	canceler := new(end) // unlike a function, a pointer can be a map key
 	if err := h.registerContext(canceler); err != nil {
 		end(err)
 		return ctx, func() {}
@@ -102,7 +102,7 @@ func (h *Hold) Context(parent context.Context) (ctx context.Context, cancel cont
 
 // registerContext arranges for canceler to cancel its context when the hold ends. If the hold has already ended,
 // registerContext returns the reason.
-func (h *Hold) registerContext(canceler *contextCanceler) error {
+func (h *Hold) registerContext(canceler *context.CancelCauseFunc) error {
 	m := h.session.manager
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
@@ -111,7 +111,7 @@ func (h *Hold) registerContext(canceler *contextCanceler) error {
 		return err
 	}
 	if e.contexts == nil {
-		e.contexts = make(map[*contextCanceler]struct{})
+		e.contexts = make(map[*context.CancelCauseFunc]struct{})
 	}
 	e.contexts[canceler] = struct{}{}
 	return nil
@@ -367,7 +367,3 @@ func (h *Hold) forEachPart(f func(*Hold) error) error {
 	}
 	return h.Err()
 }
-
-// A contextCanceler wraps the function that cancels a context when its hold ends. Unlike a function, its address can be
-// a map key.
-type contextCanceler struct{ cancel context.CancelCauseFunc }

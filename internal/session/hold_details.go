@@ -1,6 +1,7 @@
 package session
 
 import (
+	"context"
 	"time"
 
 	"github.com/benbjohnson/clock"
@@ -15,7 +16,7 @@ import (
 type holdNotifier struct {
 	done     chan struct{} // closed when the hold ends
 	freed    chan struct{} // closed when the cluster has freed the lock; a second concurrent Release waits on it
-	contexts map[*contextCanceler]struct{}
+	contexts map[*context.CancelCauseFunc]struct{}
 	err      error               // why the request was rejected or the hold was lost
 	blocker  *locktype.HeldError // on a client, the lock's holders when the request was queued
 }
@@ -38,7 +39,7 @@ func (lr *lockRequest) ensureNotifier() *holdNotifier {
 // into its parent, which may be a user-defined type that blocks, and Manager.Mu is held.
 func (e *holdNotifier) cancelContextsLocked(err error) {
 	for canceler := range e.contexts {
-		go canceler.cancel(err)
+		go (*canceler)(err)
 	}
 	e.contexts = nil
 }

@@ -213,9 +213,7 @@ func (s *Session) tryAcquireCached(args *AcquireArgs) (h *Hold, delay time.Durat
 		return h, 0
 	}
 	if !h.releaseToCache() {
-		s.manager.Mu.Lock()
-		defer s.manager.Mu.Unlock()
-		_ = h.releaseLocked()
+		_ = h.ReleaseNoWait()
 	}
 	return nil, max(delay, 0)
 }

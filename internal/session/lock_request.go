@@ -10,7 +10,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/session/quota"
-	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/machine"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
@@ -521,11 +520,6 @@ func (lr *lockRequest) checkMaxHold(d *holdDetails) {
 	default:
 		d.timer.Reset(max(d.maxHoldDeadline-m.LeaseClock(), time.Millisecond))
 	}
-}
-
-// lookUpInState returns the request's record in the replicated state, or nil.
-func (lr *lockRequest) lookUpInState(state lockfsm.View) *queue.Claim {
-	return state.Claim(lr.session.id, lr.name, lr.seq)
 }
 
 func (lr *lockRequest) ref() RequestRef {

@@ -207,12 +207,8 @@ func (m *Manager) GroupOf(name string) *Group {
 	return m.groups[shard.GroupOf(name, len(m.groups))]
 }
 
-// encode timestamps a log entry and encodes it, with no minimum format version. Its proposer defaults to this
-// incarnation.
-func (m *Manager) encode(e wire.Entry) []byte { return m.encodeVersion(wire.OldestVersion, e) }
-
-// encodeVersion is like encode, but uses at least the given format version.
-func (m *Manager) encodeVersion(version byte, e wire.Entry) []byte {
+// encode timestamps a log entry and encodes it in at least the given version. Its proposer defaults to this incarnation.
+func (m *Manager) encode(version byte, e wire.Entry) []byte {
 	if e.Replica == 0 {
 		e.Replica, e.Epoch = m.self.Replica, m.self.Epoch
 	}

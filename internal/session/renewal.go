@@ -140,7 +140,7 @@ func (g *Group) RenewEarly() {
 // proposeRenewal makes one attempt to renew.
 func (g *Group) proposeRenewal(attempt context.Context) {
 	incarnation, k := g.nextRenewal()
-	g.manager.backend.Propose(attempt, g.Index, g.manager.encode(wire.Entry{Replica: incarnation.Replica, Epoch: incarnation.Epoch, Renewal: k}))
+	g.manager.backend.Propose(attempt, g.Index, g.manager.encode(wire.OldestVersion, wire.Entry{Replica: incarnation.Replica, Epoch: incarnation.Epoch, Renewal: k}))
 }
 
 // renew proposes renewals until one is acknowledged.
