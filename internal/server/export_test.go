@@ -1,6 +1,8 @@
 package server
 
 import (
+	"slices"
+
 	"golang.org/x/time/rate"
 
 	"github.com/quorumlock/quorumlock/internal/protocol"
@@ -20,7 +22,11 @@ func ProbeTenants(srv *Replica) map[string]TenantUsage {
 	defer srv.Mu.Unlock()
 	all := make(map[string]TenantUsage)
 	for name, g := range srv.tenants.AllLocked() {
-		all[name] = TenantUsage{Links: g.ConnectedClients, Quotas: quota.SharedUsageForTest(g.Quotas), Enrollments: g.EnrollmentLimiter}
+		u := TenantUsage{Links: g.ConnectedClients, Enrollments: g.EnrollmentLimiter}
+		for _, use := range g.Quotas.Usage(slices.Values([]quota.Account{})) {
+			u.Quotas = append(u.Quotas, struct{ Claims, Waiters int }{use.Holds, use.Waiters})
+		}
+		all[name] = u
 	}
 	return all
 }

@@ -64,15 +64,3 @@ func (r *quotaRule) describeMismatch(want, got usage) string {
 	}
 	return ""
 }
-
-// SharedUsageForTest returns the usage of each quota that is shared by all sessions. Claims is the number of names that
-// are held or waited for.
-func SharedUsageForTest(q *Set) (all []struct{ Claims, Waiters int }) {
-	if q == nil {
-		return nil
-	}
-	for _, u := range q.shared {
-		all = append(all, struct{ Claims, Waiters int }{u.heldOrWaiting, u.waiting})
-	}
-	return all
-}
