@@ -190,9 +190,6 @@ func (cc *clientConn) handleStreamQuery(q protocol.Query) error {
 			return nil
 		}
 		rs = &responseStream{conn: cc, query: q, window: make(chan struct{}, protocol.StreamWindow)}
-		for range protocol.StreamWindow {
-			rs.window <- struct{}{}
-		}
 		rs.ctx, rs.cancel = context.WithCancel(cc.ctx)
 		if cc.streamingQueries == nil {
 			cc.streamingQueries = make(map[uint64]*responseStream)
@@ -209,7 +206,7 @@ func (cc *clientConn) handleStreamQuery(q protocol.Query) error {
 			return nil
 		}
 		select {
-		case rs.window <- struct{}{}:
+		case <-rs.window:
 		default:
 			return fmt.Errorf("%w: more responses acknowledged than sent", protocol.ErrMalformed)
 		}
@@ -224,7 +221,7 @@ type responseStream struct {
 	query  protocol.Query
 	ctx    context.Context
 	cancel context.CancelFunc
-	window chan struct{} // holds one credit for each response that may be sent
+	window chan struct{} // holds one element for each unacknowledged response
 }
 
 func (rs *responseStream) run() {
@@ -246,7 +243,7 @@ func (rs *responseStream) run() {
 // send sends v as a response, once the flow-control window allows it. It reports whether it succeeded.
 func (rs *responseStream) send(v any) (ok bool) {
 	select {
-	case <-rs.window:
+	case rs.window <- struct{}{}:
 	case <-rs.ctx.Done():
 		return false
 	}
@@ -262,25 +259,21 @@ func (rs *responseStream) send(v any) (ok bool) {
 func (rs *responseStream) streamLocks() {
 	// Lists are expensive, so only one list per client is read at a time. The semaphore is released while sending, so
 	// that a list that the client does not consume blocks no other list.
-	held := false
-	acquire := func() bool {
-		held = rs.conn.reads.lists.Acquire(rs.ctx, 1) == nil
-		return held
-	}
-	release := func() {
-		if held {
-			held = false
-			rs.conn.reads.lists.Release(1)
-		}
-	}
-	sendWithoutSem := func(locks []locktype.LockInfo) bool {
-		release()
-		return rs.send(locks) && acquire()
-	}
-	if !acquire() {
+	lists := rs.conn.reads.lists
+	if lists.Acquire(rs.ctx, 1) != nil {
 		return
 	}
-	defer release()
+	held := true
+	defer func() {
+		if held {
+			lists.Release(1)
+		}
+	}()
+	sendWithoutSem := func(locks []locktype.LockInfo) bool {
+		lists.Release(1)
+		held = rs.send(locks) && lists.Acquire(rs.ctx, 1) == nil
+		return held
+	}
 	sendChunks := func(locks []locktype.LockInfo) bool {
 		for part := range protocol.Chunks(locks) {
 			if !sendWithoutSem(part) {
