@@ -124,7 +124,9 @@ func (cc *clientConn) close(err error) error {
 		stop()
 	}
 	cc.unregister()
-	cc.closeMux()
+	if cc.mux.Conn != nil {
+		cc.mux.Close()
+	}
 	cc.wg.Wait()
 	return err
 }

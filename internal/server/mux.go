@@ -81,13 +81,6 @@ func (r *Replica) acceptStream(carrier *clientConn, stream *mux.Stream) {
 	r.serveSlotLink(cc, hello, func(error) {})
 }
 
-// closeMux closes the connection's streams. It is called after the last read from the connection.
-func (cc *clientConn) closeMux() {
-	if cc.mux.Conn != nil {
-		cc.mux.Close()
-	}
-}
-
 // sendFrame sends a frame on the underlying connection, cc.stream. The connection's own send queue and the multiplexed
 // streams both call it.
 func (cc *clientConn) sendFrame(frame []byte) error {
@@ -103,20 +96,15 @@ func (r *Replica) serveMux(cc *clientConn, hello []byte) error {
 		return err
 	}
 	// Handling an empty frame creates the multiplexer now, which starts its idle timeout.
-	emptyFrame := []byte{protocol.FrameStreams}
-	if err := r.handleMuxFrame(cc, emptyFrame); err != nil {
-		return err
-	}
-	for {
-		frame, err := cc.stream.Receive()
-		if err == nil && !protocol.IsStreamsFrame(frame) {
-			err = protocol.ErrMalformed
-		}
+	frame := []byte{protocol.FrameStreams}
+	for protocol.IsStreamsFrame(frame) {
+		err := r.handleMuxFrame(cc, frame)
 		if err == nil {
-			err = r.handleMuxFrame(cc, frame)
+			frame, err = cc.stream.Receive()
 		}
 		if err != nil {
 			return err
 		}
 	}
+	return protocol.ErrMalformed
 }

@@ -56,7 +56,7 @@ func (r *Replica) handleEntry(cc *clientConn, g *serverGroup, entry []byte, mayB
 func checkRaftCommand(g *serverGroup, c *wire.Command) error {
 	verb, names := RequiredAccess(c)
 	if slices.ContainsFunc(names, func(name string) bool {
-		return g.srv.groupOf(name) != g || verb == link.VerbAcquire && (shard.IsFast(name) || strings.HasPrefix(name, shard.OwnershipLockPrefix))
+		return g.srv.local.GroupOf(name) != g.Group || verb == link.VerbAcquire && (shard.IsFast(name) || strings.HasPrefix(name, shard.OwnershipLockPrefix))
 	}) {
 		return fmt.Errorf("%w: %s of a name that does not belong in group %d", protocol.ErrMalformed, c.Op, g.Index)
 	}

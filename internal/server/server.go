@@ -76,10 +76,6 @@ func newServer(ls *local.State, tenants *tenant.Registry, reader protocol.Reader
 	return srv
 }
 
-func (s *Server) groupOf(name string) *serverGroup {
-	return s.groups[s.local.GroupOf(name).Index]
-}
-
 // Links returns the number of client connections, including those in their handshake.
 func (s *Server) Links() int {
 	s.Mu.Lock()
