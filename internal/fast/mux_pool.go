@@ -55,9 +55,6 @@ func (p *muxPool) get(to uint64) *muxConn {
 		previous = c.conn
 	}
 	c = &muxConn{done: make(chan struct{})}
-	if p.conns == nil {
-		p.conns = make(map[uint64]*muxConn)
-	}
 	p.conns[to] = c
 	if !p.replica.Go(func() { p.run(c, to, previous) }) {
 		c.err = p.replica.Err()

@@ -54,7 +54,8 @@ type ReplicaTier struct {
 
 // NewReplicaTier returns the fast tier of a replica.
 func NewReplicaTier(replica *local.Replica, mon *members.Monitor) *ReplicaTier {
-	rt := &ReplicaTier{replica: replica, monitor: mon, legacyStrictLocks: legacyLocks{replica: replica}, muxPool: muxPool{replica: replica}}
+	rt := &ReplicaTier{replica: replica, monitor: mon, legacyStrictLocks: legacyLocks{replica: replica}}
+	rt.muxPool = muxPool{replica: replica, conns: make(map[uint64]*muxConn)}
 	rt.Tier = NewTier(replica.Manager, replica, func(slot int) client.SlotRoute {
 		return client.SlotRoute{Dial: rt.Dial(protocol.SlotHello{Slot: slot})}
 	})

@@ -51,6 +51,7 @@ type serviceGroup struct {
 
 func newService(ls *local.State, tenants *tenant.Registry, backend tierBackend) *service {
 	srv := &service{Env: ls.Env, backend: backend, local: ls, tenants: tenants, warnLimiter: rate.Sometimes{First: 10, Interval: time.Second}}
+	srv.tracked = make(map[uint64]*trackedSession)
 	for _, g := range ls.Groups {
 		srv.groups = append(srv.groups, &serviceGroup{Group: g, srv: srv})
 	}

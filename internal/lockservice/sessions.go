@@ -161,9 +161,6 @@ func (h handler) trackSession(s serviceSession, hasReservation bool) (u *tracked
 		u = srv.tracked[clientNumber]
 		if created = u == nil && state.Registry().Session(s.id) != nil; created {
 			u = &trackedSession{Usage: callerTenant.NewUsage(), openedHere: hasReservation, calls: make(map[link.Claim][]*acquireCall)}
-			if srv.tracked == nil {
-				srv.tracked = make(map[uint64]*trackedSession)
-			}
 			srv.tracked[clientNumber] = u
 			callerTenant.SessionsServedHere++
 			callerTenant.AddClientLocked(sessions.ID{Replica: clientNumber, Epoch: wire.ServiceClientEpoch}) // a reserved epoch marks such clients

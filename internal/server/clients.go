@@ -56,9 +56,6 @@ func (r *Replica) updateLocationsLocked(e *lockfsm.Effect) {
 // setLocationLocked records that a client is connected to a replica, or to an unknown one if replica is 0. The caller
 // must hold r.Mu.
 func (r *Replica) setLocationLocked(client, replica uint64) {
-	if r.locations == nil {
-		r.locations = make(map[uint64]clientLocation)
-	}
 	location, known := r.locations[client]
 	if !known {
 		r.rememberClientKeyLocked(client)

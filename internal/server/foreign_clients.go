@@ -61,9 +61,6 @@ func (h *clientHistory) recordForeignHello(key [16]byte, ttl, now time.Duration)
 		p = waitingPeriod{first: now}
 	}
 	p.last, p.hellos = now, p.hellos+1
-	if h.waitingPeriods == nil {
-		h.waitingPeriods = make(map[[16]byte]waitingPeriod)
-	}
 	h.waitingPeriods[key] = p
 	return p.hellos >= WaitingPeriodHellos && now-p.first >= ttl
 }

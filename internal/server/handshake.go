@@ -111,9 +111,6 @@ func (cc *clientConn) registerLocked() error {
 		prev.usage.Clear()
 		prev.usage.Tenant.RemoveClientLocked(prev.id)
 	}
-	if srv.conns == nil {
-		srv.conns = make(map[uint64]*clientConn)
-	}
 	srv.conns[client] = cc
 	cc.usage.Tenant.AddClientLocked(cc.id)
 	return nil

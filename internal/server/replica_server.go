@@ -61,7 +61,8 @@ type Slots interface {
 
 // NewReplica returns the server of a replica, and subscribes it to changes of the state machines in ls.
 func NewReplica(ls *local.State, tenants *tenant.Registry, cfg ReplicaConfig) *Replica {
-	r := &Replica{cfg: cfg}
+	r := &Replica{cfg: cfg, locations: make(map[uint64]clientLocation)}
+	r.history.waitingPeriods = make(map[[16]byte]waitingPeriod)
 	r.Server = newServer(ls, tenants, cfg.Reader, r)
 	for _, g := range r.groups {
 		r.proposers = append(r.proposers, &proposer{serverGroup: g})
