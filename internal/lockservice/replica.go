@@ -36,6 +36,7 @@ func NewReplica(ls *local.State, tenants *tenant.Registry, reader protocol.Reade
 	r := &Replica{reader: reader, slots: slots}
 	r.service = newService(ls, tenants, r)
 	r.maxTTL = maxTTL
+	r.numberedLevel = lockfsm.LevelForNumberedRequests
 	return r
 }
 
@@ -57,15 +58,6 @@ func (r *Replica) AddStats(s *locktype.Stats) {
 	for _, t := range r.tenants.AllLocked() {
 		s.Hosted += t.SessionsOpenedHere
 	}
-}
-
-// awaitSessionSupport waits until the cluster has the feature level (log format version) that the kind of session
-// needs.
-func (r *Replica) awaitSessionSupport(ctx context.Context, g *serviceGroup, numbered bool) error {
-	if numbered {
-		return g.requireFeatureLevel(ctx, lockfsm.LevelForNumberedRequests, "numbered sessions")
-	}
-	return g.requireFeatureLevel(ctx, protocol.LevelForClients, "lock-service sessions")
 }
 
 // limitLease returns lease unchanged. Unlike a slot, the strict tier never shortens a lease.

@@ -25,6 +25,10 @@ type service struct {
 	maxTTL      time.Duration  // 0 if only the usual limit applies
 	warnLimiter rate.Sometimes // rate-limits warnings about callers
 
+	// numberedLevel is the feature level that a numbered session needs. It is 0 in a slot: the session exists in the strict
+	// tier, which proves that the cluster has the level, and the entry that opens its proxy raises the slot's own.
+	numberedLevel byte
+
 	// tracked holds the sessions served here. The state machine keeps a separate client record for each session, and
 	// that record's ID is the map key. Env.Mu guards the map.
 	tracked map[uint64]*trackedSession
@@ -32,9 +36,6 @@ type service struct {
 
 // A tierBackend is the part of a service that differs between a Replica and a Slot.
 type tierBackend interface {
-	// awaitSessionSupport waits until the cluster has the feature level (log format version) that a session needs. A
-	// numbered session, whose caller numbers its lock requests, needs a higher level.
-	awaitSessionSupport(ctx context.Context, g *serviceGroup, numbered bool) error
 	// limitLease shortens a lease to what the tier can guarantee. leaseStart is a reading of Env.LeaseClock.
 	limitLease(lease, leaseStart time.Duration) time.Duration
 	// leaseForGrant returns the duration of the lease to report with a granted acquire.

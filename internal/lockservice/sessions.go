@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/machine"
@@ -120,7 +121,7 @@ var errOpenDelayed = fmt.Errorf("%w: opening the session took too long: retry", 
 // openSession opens a session in one group, under a new client number if c has none.
 func (g *serviceGroup) openSession(ctx context.Context, c wire.Command) error {
 	numbered := c.Op == wire.OpenNumberedServiceSession
-	if err := g.srv.backend.awaitSessionSupport(ctx, g, numbered); err != nil {
+	if err := g.awaitSessionSupport(ctx, numbered); err != nil {
 		return err
 	}
 	if c.Replica != 0 {
@@ -181,9 +182,13 @@ func (h handler) trackSession(s serviceSession, hasReservation bool) (u *tracked
 	return u
 }
 
-// requireFeatureLevel returns an error if the group is below a feature level (log format version). It first catches up,
-// and waits for the level if the process has only just started. feature names what needs the level.
-func (g *serviceGroup) requireFeatureLevel(ctx context.Context, level byte, feature string) error {
+// awaitSessionSupport returns an error if the group is below the feature level that the kind of session needs. It first
+// catches up, and waits for the level if the process has only just started.
+func (g *serviceGroup) awaitSessionSupport(ctx context.Context, numbered bool) error {
+	level, feature := byte(protocol.LevelForClients), "lock-service sessions"
+	if numbered {
+		level, feature = g.srv.numberedLevel, "numbered sessions"
+	}
 	if g.FeatureLevel() >= level {
 		return nil
 	}
@@ -245,7 +250,7 @@ func (h handler) findSession(ctx context.Context, secret string) (s serviceSessi
 		return s, check.Invalid("session_id", `""`, "must be that of an open session")
 	}
 	g := h.srv.groups[0]
-	if err := g.srv.backend.awaitSessionSupport(ctx, g, false /* numbered */); err != nil {
+	if err := g.awaitSessionSupport(ctx, false /* numbered */); err != nil {
 		return s, err
 	}
 	for attempt := range 2 {

@@ -187,16 +187,6 @@ func NewSlot(ls *local.State, tenants *tenant.Registry, remaining func() time.Du
 	return sl
 }
 
-// awaitSessionSupport waits until the slot's state machine has the feature level (log format version) that a session
-// needs. For a numbered session it returns at once. That session exists in the strict tier, which proves that the
-// cluster has the required level, and the entry that opens its proxy raises the slot's own level.
-func (sl *Slot) awaitSessionSupport(ctx context.Context, g *serviceGroup, numbered bool) error {
-	if numbered {
-		return nil
-	}
-	return g.requireFeatureLevel(ctx, protocol.LevelForClients, "lock-service sessions")
-}
-
 // limitLease shortens a lease so that it expires before this replica can lose the slot. leaseStart is a reading of
 // sl.LeaseClock.
 func (sl *Slot) limitLease(lease, leaseStart time.Duration) time.Duration {
