@@ -149,14 +149,13 @@ func (t *Tier) watchAllSlots(ctx context.Context, prefix string, yield func(lock
 	defer cancel()
 	for slot := range shard.Slots {
 		wg.Go(func() {
-			send := func(e result) bool {
+			t.watchSlot(inner, slot, prefix, func(e locktype.Event, err error) bool {
 				select {
-				case events <- e:
+				case events <- result{e, err}:
 				case <-inner.Done():
 				}
 				return inner.Err() == nil
-			}
-			t.watchSlot(inner, slot, prefix, func(e locktype.Event, err error) bool { return send(result{e, err}) })
+			})
 		})
 	}
 	for synced := 0; ; {
@@ -164,8 +163,7 @@ func (t *Tier) watchAllSlots(ctx context.Context, prefix string, yield func(lock
 		select {
 		case e = <-events:
 		case <-ctx.Done():
-			yield(locktype.Event{}, ctx.Err())
-			return false
+			e.err = ctx.Err()
 		}
 		switch {
 		case e.err != nil:

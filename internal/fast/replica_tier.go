@@ -339,9 +339,9 @@ func (rt *ReplicaTier) ensureOwned(slot int, acquire func(*ownedSlot) error) (*o
 }
 
 // activeSessions returns the sessions that hold or wait for a fast lock.
-func (rt *ReplicaTier) activeSessions(ctx context.Context) (active []locktype.SessionInfo) {
+func (rt *ReplicaTier) activeSessions(ctx context.Context) []locktype.SessionInfo {
 	var wg sync.WaitGroup
-	var mu sync.Mutex
+	var active [shard.Slots][]locktype.SessionInfo
 	for slot := range shard.Slots {
 		if rt.OwnerOf(slot) == 0 {
 			continue
@@ -351,17 +351,11 @@ func (rt *ReplicaTier) activeSessions(ctx context.Context) (active []locktype.Se
 			if err != nil {
 				rt.replica.Log.Debug("failed to list the sessions of a slot", "slot", slot, "err", err)
 			}
-			mu.Lock()
-			defer mu.Unlock()
-			for _, s := range infos {
-				if s.Holds+s.Waits > 0 {
-					active = append(active, s)
-				}
-			}
+			active[slot] = slices.DeleteFunc(infos, func(s locktype.SessionInfo) bool { return s.Holds+s.Waits == 0 })
 		})
 	}
 	wg.Wait()
-	return active
+	return slices.Concat(active[:]...)
 }
 
 var errNotOwner = errors.New("quorumlock: this replica does not own the slot")
