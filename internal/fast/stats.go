@@ -41,8 +41,9 @@ func (cs *clientStats) unregister(c *client.SlotClient) {
 	addSlotStats(&cs.closedTotals, c.Manager.Stats())
 }
 
-// addTo adds the counters of all clients to s.
-func (cs *clientStats) addTo(s *locktype.Stats) {
+// AddStats adds the counters of the slot clients to s.
+func (t *Tier) AddStats(s *locktype.Stats) {
+	cs := &t.stats
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	addSlotStats(s, cs.closedTotals)
@@ -69,6 +70,3 @@ func addSlotStats(s *locktype.Stats, slot locktype.Stats) {
 		s.FastLost += n
 	}
 }
-
-// AddStats adds the counters of the slot clients to s.
-func (t *Tier) AddStats(s *locktype.Stats) { t.stats.addTo(s) }

@@ -124,8 +124,15 @@ func (t *Tier) acquireWithClient(
 ) (h *session.Hold, queued bool, err error) {
 	var acquireErr error // names the lock, unlike the errors of withClientRetrying itself
 	err = t.withClientRetrying(ctx, slot, func(c *client.SlotClient) error {
+		var child *session.Session
+		if s != nil {
+			if child, acquireErr = c.Manager.ChildOf(ctx, s); acquireErr != nil {
+				acquireErr = fmt.Errorf("acquire %s: %w", r.QuotedNames(), acquireErr)
+				return acquireErr
+			}
+		}
 		var queuedNow bool
-		h, queuedNow, acquireErr = acquireInSlot(ctx, c, s, r, wait)
+		h, queuedNow, acquireErr = c.Manager.Acquire(ctx, child, r, wait)
 		queued = queued || queuedNow // a retry may fail before it reaches the queue
 		return acquireErr
 	})
@@ -133,19 +140,6 @@ func (t *Tier) acquireWithClient(
 		err = fmt.Errorf("acquire %s: %w", r.QuotedNames(), err)
 	}
 	return h, queued, err
-}
-
-// acquireInSlot acquires through a slot's client, in the child of s if s is not nil.
-func acquireInSlot(
-	ctx context.Context, c *client.SlotClient, s *session.Session, r session.AcquireArgs, wait bool,
-) (h *session.Hold, queued bool, err error) {
-	var child *session.Session
-	if s != nil {
-		if child, err = c.Manager.ChildOf(ctx, s); err != nil {
-			return nil, false, fmt.Errorf("acquire %s: %w", r.QuotedNames(), err)
-		}
-	}
-	return c.Manager.Acquire(ctx, child, r, wait)
 }
 
 // withClientRetrying calls fn with this process's client of a slot. It calls fn again with a new client if that one was
