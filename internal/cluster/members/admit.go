@@ -230,8 +230,7 @@ func (ro *Roster) bindNextID(ctx context.Context, memberships []raft.Membership,
 			"Options.Dir must be on a persistent disk", ElectionTimeoutsPerAdmission*ro.ElectionTimeout)
 	}
 	g := ro.groups[shard.FirstGroup]
-	bind := wire.Command{Op: wire.BindDisk, Replica: id, Extras: &wire.Extras{Key: diskID}} // Key is a general 16-byte field
-	g.ProposeAtVersion(wire.OldestVersion /* minimum log format */, wire.Entry{Commands: []wire.Command{bind}})
+	g.ProposeCommands(bindCommand(id, diskID))
 	if err := g.Barrier(ctx); err != nil {
 		return 0, err
 	}

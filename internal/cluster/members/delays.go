@@ -1,7 +1,6 @@
 package members
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -187,15 +186,17 @@ func (d *DelayMonitor) ShouldAvoid(id uint64) bool {
 // order.
 func (d *DelayMonitor) SortAvoidedLast(ids []uint64) { sortLast(ids, d.ShouldAvoid) }
 
-// sortLast moves the IDs for which last is true to the end, and otherwise preserves the order.
-func sortLast(ids []uint64, last func(uint64) bool) {
-	rank := make(map[uint64]int)
-	for _, id := range ids {
-		if last(id) {
-			rank[id] = 1
+// sortLast moves the elements for which last is true to the end, and otherwise preserves the order.
+func sortLast[T any](s []T, last func(T) bool) {
+	var front, back []T
+	for _, x := range s {
+		if last(x) {
+			back = append(back, x)
+		} else {
+			front = append(front, x)
 		}
 	}
-	slices.SortStableFunc(ids, func(a, b uint64) int { return cmp.Compare(rank[a], rank[b]) })
+	copy(s, append(front, back...))
 }
 
 // Local returns this replica's median delays.

@@ -78,13 +78,13 @@ func (g *memberGroup) checkDiskBinding() (err error) {
 // ID.
 const LevelForDiskBindings = 4
 
-// missingBindings returns the known disk bindings (replica ID to disk ID) that the group's log lacks. A non-voter
+// missingBindings returns the commands for the known disk bindings that the group's log lacks. A non-voter
 // receives no entries until the log has its binding. Every group's log needs the binding before a promotion.
 //
 // The first group binds the disk IDs that its leader has seen in handshakes. The other groups copy those bindings. If
 // they used their own leaders' handshakes, the groups could disagree, because two leaders may have seen different disks
 // for one replica ID.
-func (g *memberGroup) missingBindings() (missing []wire.DiskBinding) {
+func (g *memberGroup) missingBindings() (missing []wire.Command) {
 	wanted, boundInAnyGroup := g.roster.local.Host().DiskIDs() // wanted starts as the disk IDs seen in handshakes
 	if g.Index > shard.FirstGroup {
 		wanted = boundInAnyGroup // every binding originates in the first group
@@ -96,21 +96,20 @@ func (g *memberGroup) missingBindings() (missing []wire.DiskBinding) {
 		boundInThisGroup := state.DiskIDs()
 		for id, diskID := range wanted {
 			if _, ok := boundInThisGroup[id]; !ok {
-				missing = append(missing, wire.DiskBinding{Replica: id, DiskID: diskID})
+				missing = append(missing, bindCommand(id, diskID))
 			}
 		}
 	})
 	return missing
 }
 
-// BindDiskIDs proposes the missing disk bindings in a group that this replica leads. It may block on the disk.
-func (ro *Roster) BindDiskIDs(group int) { ro.groups[group].proposeBindings() }
-
-// proposeBindings proposes the members' disk bindings that the log lacks. It runs on the leader, and puts the leader's
+// BindDiskIDs proposes the members' disk bindings that a group's log lacks. It runs on the leader, and puts the leader's
 // own binding first. Once a replica knows any binding, it ignores each unbound peer that it does not know as a voter or
-// an initial member. A joining replica that had only other bindings could therefore ignore the leader.
-func (g *memberGroup) proposeBindings() {
-	ro, missing := g.roster, g.missingBindings()
+// an initial member. A joining replica that had only other bindings could therefore ignore the leader. BindDiskIDs may
+// block on the disk.
+func (ro *Roster) BindDiskIDs(group int) {
+	g := ro.groups[group]
+	missing := g.missingBindings()
 	if len(missing) == 0 {
 		return
 	}
@@ -119,19 +118,14 @@ func (g *memberGroup) proposeBindings() {
 		ro.Log.Debug("members unknown", "err", err)
 		return
 	}
-	missing = slices.DeleteFunc(missing, func(p wire.DiskBinding) bool { return m.Member(p.Replica) == nil })
-	rank := func(p wire.DiskBinding) int {
-		if p.Replica == ro.ReplicaID() {
-			return 0
-		}
-		return 1
+	missing = slices.DeleteFunc(missing, func(c wire.Command) bool { return m.Member(c.Replica) == nil })
+	slices.SortFunc(missing, func(a, b wire.Command) int { return cmp.Compare(a.Replica, b.Replica) })
+	sortLast(missing, func(c wire.Command) bool { return c.Replica != ro.ReplicaID() })
+	if len(missing) > 0 {
+		g.ProposeCommands(missing...)
 	}
-	slices.SortFunc(missing, func(a, b wire.DiskBinding) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.Replica, b.Replica)) })
-	var e wire.Entry
-	for _, p := range missing { // Extras.Key is a general 16-byte field
-		e.Commands = append(e.Commands, wire.Command{Op: wire.BindDisk, Replica: p.Replica, Extras: &wire.Extras{Key: p.DiskID}})
-	}
-	if len(e.Commands) > 0 {
-		g.ProposeAtVersion(wire.OldestVersion /* minimum log format */, e)
-	}
+}
+
+func bindCommand(id uint64, diskID [16]byte) wire.Command {
+	return wire.Command{Op: wire.BindDisk, Replica: id, Extras: &wire.Extras{Key: diskID}}
 }
