@@ -177,16 +177,8 @@ func (ro *Roster) stillAliveError(id uint64) error {
 }
 
 // membersAt returns the sorted IDs of the members, of any group, that have the given address.
-func membersAt(all []raft.Membership, address string) (ids []uint64) {
-	for _, m := range all {
-		for _, member := range m.Members {
-			if hostport.Same(member.Address, address) {
-				ids = append(ids, member.ID)
-			}
-		}
-	}
-	slices.Sort(ids)
-	return slices.Compact(ids)
+func membersAt(all []raft.Membership, address string) []uint64 {
+	return idsWhere(all, func(m raft.Member) bool { return hostport.Same(m.Address, address) })
 }
 
 // bindings returns a copy of the first group's map from replica ID to disk ID. The other groups copy their bindings

@@ -220,10 +220,11 @@ func (op *memberOperation) checkRemove(ctx context.Context, id uint64) error {
 	if !slices.ContainsFunc(all, known) {
 		return fmt.Errorf("%w: %d; the members are %v", errs.ErrNotMember, id, all[shard.FirstGroup].IDs())
 	}
-	if !slices.ContainsFunc(all, func(m raft.Membership) bool { return m.IsVoter(id) }) {
+	voters := idsWhere(all, func(m raft.Member) bool { return m.Voting })
+	if !slices.Contains(voters, id) {
 		return nil
 	}
-	alive := op.roster.local.Host().Alive(ctx, voterIDs(all)) // a dead non-voter would only cost a timeout
+	alive := op.roster.local.Host().Alive(ctx, voters) // a dead non-voter would only cost a timeout
 	for _, m := range all {
 		if err := checkRemoveFromGroup(m, id, alive); err != nil {
 			return err
@@ -260,19 +261,21 @@ func (op *memberOperation) probeMembers(ctx context.Context, all []raft.Membersh
 }
 
 // memberIDs returns the sorted IDs of the replicas that are a member of any group.
-func memberIDs(all []raft.Membership) (ids []uint64) {
+func memberIDs(all []raft.Membership) []uint64 {
+	return idsWhere(all, func(raft.Member) bool { return true })
+}
+
+// idsWhere returns the sorted IDs of the members that match in any group.
+func idsWhere(all []raft.Membership, match func(raft.Member) bool) (ids []uint64) {
 	for _, m := range all {
-		ids = append(ids, m.IDs()...)
+		for _, member := range m.Members {
+			if match(member) {
+				ids = append(ids, member.ID)
+			}
+		}
 	}
 	slices.Sort(ids)
 	return slices.Compact(ids)
-}
-
-// voterIDs returns the sorted IDs of the replicas that vote in any group.
-func voterIDs(all []raft.Membership) []uint64 {
-	return slices.DeleteFunc(memberIDs(all), func(id uint64) bool {
-		return !slices.ContainsFunc(all, func(m raft.Membership) bool { return m.IsVoter(id) })
-	})
 }
 
 // run reads the group's membership and applies the change that the planner returns, repeatedly, until the planner is
