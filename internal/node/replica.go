@@ -57,7 +57,7 @@ func OpenReplica(c Config, engineCfg replica.Config, open Opener) (*Node, error)
 	}
 	n, r, err := startReplica(c, engineCfg, open, restore)
 	if err == nil {
-		r.local.Go(r.warnIfAlone)
+		r.local.GoWhenReady(r.warnIfAlone)
 	}
 	return n, err
 }
@@ -166,13 +166,10 @@ func (r *Replica) start(engineCfg *replica.Config, identity raft.Identity, start
 }
 
 // warnIfAlone logs a warning if this replica is the only voter: several accidental one-node clusters all look healthy,
-// but do not exclude each other. It waits until the replica is ready, since only the log shows whether the membership
+// but do not exclude each other. The replica must be ready, since only the log shows whether the membership
 // has changed since the bootstrap.
 func (r *Replica) warnIfAlone() {
 	lr := r.local
-	if lr.Manager.Ready(lr.Ctx) != nil {
-		return
-	}
 	voters := lr.Engine(shard.FirstGroup).Members()
 	if address, isVoter := voters[lr.ReplicaID()]; isVoter && len(voters) == 1 {
 		lr.Log.Warn("cluster of one: this replica is the only voter, and other processes that are started like it do not share its locks",

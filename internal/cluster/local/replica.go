@@ -45,6 +45,15 @@ func (r *Replica) Start(s Startup) {
 	r.startWith(func(g *Group) { groupBooter{g, r}.recordIncarnation(s) })
 }
 
+// GoWhenReady is like Go, but runs f only once startup is complete, and not at all if the node stops first.
+func (r *Replica) GoWhenReady(f func()) {
+	r.Go(func() {
+		if r.Manager.Ready(r.Ctx) == nil {
+			f()
+		}
+	})
+}
+
 // Host returns the Raft host, or nil before Attach. Calls may arrive long before that, since a replica with
 // Options.Peers and an empty directory gets its ID after Open has returned. A successful read proves that there is a host.
 func (r *Replica) Host() raft.Host { return r.host.get() }

@@ -50,9 +50,6 @@ func (ro *Roster) AwaitPromotion(ctx context.Context) error {
 
 // run promotes this replica, removes the members that it replaces, and then marks it ready.
 func (sp *selfPromoter) run() {
-	if sp.local.Manager.Ready(sp.Ctx) != nil {
-		return
-	}
 	if sp.retry(sp.becomeVoter, "promotion to voter") && sp.retry(sp.removeReplaced, "the removal of its predecessor") {
 		sp.markReady()
 	}

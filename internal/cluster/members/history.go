@@ -29,14 +29,11 @@ type history struct {
 }
 
 // RecordHistory starts to record the membership changes, for a cluster that makes them automatically.
-func (ro *Roster) RecordHistory() { ro.Go(ro.historyLoop) }
+func (ro *Roster) RecordHistory() { ro.local.GoWhenReady(ro.historyLoop) }
 
 // historyLoop reads the membership after each change. A promotion raises no event, so the loop also polls frequently
 // while a promotion is expected.
 func (ro *Roster) historyLoop() {
-	if ro.local.Manager.Ready(ro.Ctx) != nil { // blocks until startup is complete, and fails if the node stops
-		return
-	}
 	for {
 		m, err := ro.groups[shard.FirstGroup].membership(ro.Ctx)
 		if err != nil {

@@ -62,12 +62,12 @@ func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
 			promoter.markReady()
 		} else {
 			ro.monitor.notReadyReason.Store(&raft.Wait{Reason: fmt.Sprintf("catching up as replica %d", ro.ReplicaID())})
-			ro.Goroutines.Go(promoter.run)
+			ro.local.GoWhenReady(promoter.run)
 		}
 		ro.RecordHistory()
-		ro.Goroutines.Go(list.reconcileLoop)
+		ro.local.GoWhenReady(list.reconcileLoop)
 	}
-	ro.Goroutines.Go(func() { ro.memberLoop(wantsPromotion) })
+	ro.local.GoWhenReady(func() { ro.memberLoop(wantsPromotion) })
 	ro.Goroutines.Go(ro.levelLoop)
 	ro.Goroutines.Go(ro.resignOnUnsupportedLevelLoop)
 	ro.Goroutines.Go(ro.transferIfSlowLoop)
@@ -108,9 +108,6 @@ func (ro *Roster) Steady() (d time.Duration, changed <-chan struct{}) {
 // memberLoop logs each new configuration risk (see Status.Warnings). If wantsPromotion is set, it also promotes this
 // replica to voter as soon as the cluster has fewer than the maximum number of voters.
 func (ro *Roster) memberLoop(wantsPromotion bool) {
-	if ro.local.Manager.Ready(ro.Ctx) != nil { // blocks until startup is complete, and fails if the node stops
-		return
-	}
 	var warned []risk
 	logged := ""                                                               // the promotion error that was logged last
 	for interval := time.Duration(0); ro.Sleep(interval, ro.membersChanged); { // wakes early on a change; false at shutdown

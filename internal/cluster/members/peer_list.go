@@ -25,9 +25,6 @@ type peerList struct {
 // polls because no event signals that a replica has stopped responding or has a new list. It sends no messages while
 // the members match the list.
 func (l *peerList) reconcileLoop() {
-	if l.local.Manager.Ready(l.Ctx) != nil { // blocks until startup is complete, and fails if the node stops
-		return
-	}
 	for l.Sleep(l.UnreachableTimeout()) {
 		// Every membership change clears removalsChecked. Set it before calling finishRemovals, so that a change
 		// during that call is not missed.
