@@ -31,8 +31,7 @@ func (ro *Roster) TransferLeadership(ctx context.Context, target uint64, indexes
 	}); err != nil {
 		return err
 	}
-	// Slack extends the timeout while this process is starved of CPU.
-	transferCtx, cancel := ro.Clock.WithTimeout(ctx, ro.ElectionTimeout+ro.Scheduling.Slack(transferWakeups))
+	transferCtx, cancel := ro.withElectionTimeout(ctx, transferWakeups)
 	defer cancel()
 	err := proc.Parallel(chosen, func(g *memberGroup) error { return g.engine().Transfer(transferCtx, target) })
 	switch {
@@ -54,7 +53,7 @@ func (g *memberGroup) tryTransfer(ctx context.Context, target uint64) error {
 	if err := g.Barrier(ctx); err != nil {
 		return err
 	}
-	transferCtx, cancel := g.roster.Clock.WithTimeout(ctx, g.roster.ElectionTimeout+g.roster.Scheduling.Slack(transferWakeups))
+	transferCtx, cancel := g.roster.withElectionTimeout(ctx, transferWakeups)
 	defer cancel()
 	if err := g.engine().Transfer(transferCtx, target); err != nil {
 		g.roster.Log.Info("could not hand over leadership", "to", target, "err", err)

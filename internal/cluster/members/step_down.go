@@ -8,17 +8,17 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
-// withStepDownTimeout returns a context for one step of a shutdown. It expires after an election timeout. Waiting
+// withElectionTimeout returns a context for one step of a transfer. It expires after an election timeout. Waiting
 // longer gains nothing: if the leader simply stopped, the cluster would elect another in that time. wakeups estimates
 // how often the step waits for a CPU, and Slack extends the timeout accordingly while this process is starved.
-func (ro *Roster) withStepDownTimeout(ctx context.Context, wakeups int) (context.Context, context.CancelFunc) {
+func (ro *Roster) withElectionTimeout(ctx context.Context, wakeups int) (context.Context, context.CancelFunc) {
 	return ro.Clock.WithTimeout(ctx, ro.ElectionTimeout+ro.Scheduling.Slack(wakeups))
 }
 
 // DeclineLeadership rejects further leadership transfers to this replica. It waits for transfers in progress, so that a
 // later TransferAllLeadership sees their outcome.
 func (ro *Roster) DeclineLeadership(ctx context.Context) {
-	ctx, cancel := ro.withStepDownTimeout(ctx, transferWakeups)
+	ctx, cancel := ro.withElectionTimeout(ctx, transferWakeups)
 	defer cancel()
 	ro.local.Host().DeclineLeadership(ctx)
 }
@@ -44,7 +44,7 @@ func (g *memberGroup) stepDown(ctx context.Context) {
 	}
 	// The barrier triggers a round of heartbeats. Followers learn the commit index, and a newly elected leader learns
 	// which followers respond.
-	readCtx, cancel := g.roster.withStepDownTimeout(ctx, raft.GoroutineWakeupsPerRead)
+	readCtx, cancel := g.roster.withElectionTimeout(ctx, raft.GoroutineWakeupsPerRead)
 	defer cancel()
 	if g.Barrier(readCtx) != nil {
 		return
