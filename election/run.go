@@ -228,11 +228,9 @@ func (r *runner) reportIfStuck(t *Term, returned <-chan struct{}) {
 	case <-returned:
 		return
 	}
-	grace := time.NewTimer(r.grace)
-	defer grace.Stop()
 	select {
 	case <-returned:
-	case <-grace.C:
+	case <-time.After(r.grace):
 		r.log.Error("function ignores that its term has ended", "token", t.Token(), "cause", t.Err(), "for", r.grace)
 		if r.stuckTerms != nil {
 			r.stuckTerms.Store(t, t.Name())
@@ -336,10 +334,8 @@ func (r *runner) watchHealth(campaignCtx context.Context, cancel context.CancelC
 func impl(n *quorumlock.Node) *node.Node { return (*node.Node)(n) }
 
 func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()

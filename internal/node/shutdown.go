@@ -88,11 +88,9 @@ func (r *Replica) leave(ctx context.Context, leaveFastTier func(context.Context)
 	select {
 	case <-announced:
 	case <-ctx.Done():
-		grace := localReplica.Clock.Timer(leaveNoticeGrace)
-		defer grace.Stop()
 		select {
 		case <-announced:
-		case <-grace.C: // closing the host cancels the remaining sends and waits for them
+		case <-localReplica.Clock.After(leaveNoticeGrace): // closing the host cancels the remaining sends and waits for them
 		}
 	}
 	return err

@@ -70,12 +70,10 @@ func (ro *Roster) resignOnUnsupportedLevelLoop() {
 		for _, g := range ro.ledGroups() {
 			g.resign()
 		}
-		timer := ro.Clock.Timer(ro.ElectionTimeout / 2)
 		select {
-		case <-timer.C:
+		case <-ro.Clock.After(ro.ElectionTimeout / 2):
 		case <-ro.CloseCtx.Done():
 		}
-		timer.Stop()
 	}
 }
 

@@ -48,11 +48,9 @@ func Flush(l *slog.Logger, timeout time.Duration) {
 	if drained == nil {
 		return
 	}
-	timer := time.NewTimer(timeout)
-	defer timer.Stop()
 	select {
 	case <-drained:
-	case <-timer.C:
+	case <-time.After(timeout):
 	}
 }
 
