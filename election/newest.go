@@ -21,10 +21,7 @@ const (
 // handOverToNewest hands the lock of an ended term to the newest candidate that still waits. It does nothing if there
 // is none, if the lock was lost, or if HandOver has chosen a successor. The caller must release the lock afterward.
 func (t *Term) handOverToNewest(ctx context.Context) error {
-	t.mu.Lock()
-	chosen := t.transferTarget != nil
-	t.mu.Unlock()
-	if chosen || t.hold.Err() != nil {
+	if t.transferTarget.Load() != nil || t.hold.Err() != nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)

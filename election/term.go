@@ -5,9 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
@@ -24,9 +24,8 @@ type Term struct {
 	cancel       context.CancelCauseFunc // ends the term locally, without releasing the lock
 	managedByRun bool                    // Run releases the lock once the function passed to it has returned
 
-	mu             sync.Mutex
-	transferTarget *sessions.ID                          // the candidate chosen by HandOver, or nil
-	childCancels   map[*context.CancelCauseFunc]struct{} // cancel functions of the contexts that Context returned
+	transferTarget atomic.Pointer[sessions.ID] // the candidate chosen by HandOver, or nil
+	childCancels   sync.Map                    // its keys are the *context.CancelCauseFunc of the contexts that Context returned
 }
 
 // newTerm returns a term that ends when the hold or campaignCtx does. cancel must cancel campaignCtx.
@@ -96,24 +95,15 @@ func (t *Term) Context(parent context.Context) (ctx context.Context, cancel cont
 	intermediate, cancelIntermediate := context.WithCancelCause(parent)
 	ctx, cancelChild := holdctx.With(intermediate, t) // like WithCancelCause, but ctx.Err also checks t.Err
 	context.AfterFunc(ctx, func() { cancelIntermediate(context.Cause(ctx)) })
-	t.mu.Lock()
-	if t.childCancels == nil {
-		t.childCancels = make(map[*context.CancelCauseFunc]struct{})
-	}
-	t.childCancels[&cancelChild] = struct{}{}
-	t.mu.Unlock()
+	t.childCancels.Store(&cancelChild, nil)
 	if err := t.Err(); err != nil {
-		t.mu.Lock()
-		delete(t.childCancels, &cancelChild)
-		t.mu.Unlock()
+		t.childCancels.Delete(&cancelChild)
 		cancelChild(err)
 		return ctx, func() {}
 	}
 	stop := context.AfterFunc(t.ctx, func() { cancelChild(context.Cause(t.ctx)) })
 	return ctx, func() {
-		t.mu.Lock()
-		delete(t.childCancels, &cancelChild)
-		t.mu.Unlock()
+		t.childCancels.Delete(&cancelChild)
 		stop()
 		cancelChild(context.Canceled)
 	}
@@ -123,11 +113,8 @@ func (t *Term) Context(parent context.Context) (ctx context.Context, cancel cont
 // when it returns.
 func (t *Term) endWithoutRelease(cause error) {
 	t.cancel(cause)
-	t.mu.Lock()
-	cancels := slices.Collect(maps.Keys(t.childCancels))
-	t.mu.Unlock()
-	for _, cancel := range cancels {
-		(*cancel)(context.Cause(t.ctx))
+	for cancel := range t.childCancels.Range {
+		(*cancel.(*context.CancelCauseFunc))(context.Cause(t.ctx))
 	}
 }
 
@@ -190,9 +177,7 @@ func (t *Term) HandOver(ctx context.Context, to sessions.ID) error {
 	if !slices.ContainsFunc(candidates, func(c Candidate) bool { return c.Session == to }) {
 		return fmt.Errorf("election: hand over %q to %s: %w", t.Name(), to, quorumlock.ErrNoWaiter)
 	}
-	t.mu.Lock()
-	t.transferTarget = &to
-	t.mu.Unlock()
+	t.transferTarget.Store(&to)
 	t.endWithoutRelease(ErrResigned)
 	if t.managedByRun {
 		return nil
@@ -203,9 +188,7 @@ func (t *Term) HandOver(ctx context.Context, to sessions.ID) error {
 // releaseLock hands the lock of an ended term to the transfer target, if there is one, or else releases it to the next
 // waiter.
 func (t *Term) releaseLock(ctx context.Context) error {
-	t.mu.Lock()
-	target := t.transferTarget
-	t.mu.Unlock()
+	target := t.transferTarget.Load()
 	if target == nil {
 		return t.hold.Release(ctx)
 	}
