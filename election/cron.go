@@ -53,11 +53,11 @@ func Cron(ctx context.Context, node *quorumlock.Node, name string, schedule Sche
 	}()
 	switch {
 	case node == nil:
-		return errNil("node")
+		return check.NilError("node")
 	case schedule == nil:
-		return errNil("schedule")
+		return check.NilError("schedule")
 	case job == nil:
-		return errNil("fn")
+		return check.NilError("fn")
 	}
 	var c config
 	c.apply(opts)

@@ -171,8 +171,3 @@ var (
 	// ErrUnhealthy is the cause when a term ends because the Health check failed.
 	ErrUnhealthy = errors.New("election: unhealthy")
 )
-
-// errNil returns the error for an argument that must not be nil.
-func errNil(what string) error {
-	return &quorumlock.InvalidError{What: what, Value: "nil", Rule: "must not be nil"}
-}

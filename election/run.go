@@ -49,9 +49,9 @@ const releaseTimeout = 5 * time.Second
 func Run(ctx context.Context, node *quorumlock.Node, name string, lead func(ctx context.Context, term *Term) error, opts ...Option) error {
 	switch {
 	case ctx == nil:
-		return errNil("ctx")
+		return check.NilError("ctx")
 	case lead == nil:
-		return errNil("fn") // this library's errors name every function argument "fn"
+		return check.NilError("fn") // this library's errors name every function argument "fn"
 	}
 	r := &runner{node: node, name: name, lead: lead, config: newConfig(opts)}
 	if r.atLeastOnce {
@@ -259,10 +259,7 @@ func (r *runner) waitBackoff(ctx context.Context, next action, elapsed time.Dura
 	if failed {
 		d = r.backoff.Next()
 	}
-	if err := sleep(ctx, d/2+rand.N(d)); err != nil { // 0.5 to 1.5 times d
-		return withCtxError(ctx, err)
-	}
-	return nil
+	return sleep(ctx, d/2+rand.N(d)) // 0.5 to 1.5 times d
 }
 
 // warn adds a warning to the node's Status until remove is called. An election that all candidates have left has no lock, so
@@ -291,7 +288,7 @@ func (r *runner) awaitHealth(ctx context.Context) error {
 	for logged := false; ; logged = true {
 		err := r.checkHealth(ctx)
 		if ctx.Err() != nil {
-			return withCtxError(ctx, ctx.Err())
+			return ctx.Err()
 		}
 		if err == nil {
 			return nil
@@ -301,7 +298,7 @@ func (r *runner) awaitHealth(ctx context.Context) error {
 			defer r.warn("its health check fails in this process, which does not campaign meanwhile")()
 		}
 		if sleep(ctx, r.healthInterval) != nil {
-			return withCtxError(ctx, ctx.Err())
+			return ctx.Err()
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/holdctx"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -143,7 +144,7 @@ func (t *Term) SetValue(ctx context.Context, value string) error {
 // returned.
 func (t *Term) Resign(ctx context.Context) error {
 	if ctx == nil {
-		return errNil("ctx")
+		return check.NilError("ctx")
 	}
 	if t.managedByRun {
 		if err := t.hold.Err(); errors.Is(err, quorumlock.ErrLost) {
@@ -165,7 +166,7 @@ func (t *Term) Resign(ctx context.Context) error {
 // from Campaign, HandOver then returns an error, and the term has still ended.
 func (t *Term) HandOver(ctx context.Context, to sessions.ID) error {
 	if ctx == nil {
-		return errNil("ctx")
+		return check.NilError("ctx")
 	}
 	if err := t.Err(); err != nil {
 		return err
