@@ -92,11 +92,7 @@ func serveHTTP(ctx context.Context, server *http.Server) error {
 func waitForJobs(ctx context.Context, group *errgroup.Group) error {
 	done := make(chan error, 1)
 	go func() { done <- group.Wait() }()
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-	}
+	<-ctx.Done() // the group also cancels it when Wait returns
 	select {
 	case err := <-done:
 		return err
