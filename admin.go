@@ -41,10 +41,7 @@ type Admin struct{ node *Node }
 // removed. If ctx ends first, the error matches ctx's error and either ErrUnfinished or ErrNoQuorum, and the change may
 // still take effect.
 func (a *Admin) AddReplica(ctx context.Context, id uint64, address string) error {
-	if err := check.Context(ctx); err != nil {
-		return err
-	}
-	if err := members.Check(id, address); err != nil {
+	if err := cmp.Or(check.Context(ctx), members.Check(id, address)); err != nil {
 		return err
 	}
 	operator, err := a.node.impl().Operator()
@@ -87,10 +84,7 @@ func (a *Admin) RemoveReplica(ctx context.Context, id uint64) error {
 // within the last two election timeouts. To move a working replica, add the new one first and then remove the old one.
 // ReplaceReplica also returns the errors of [Admin.RemoveReplica] and [Admin.AddReplica].
 func (a *Admin) ReplaceReplica(ctx context.Context, r Replacement) error {
-	if err := check.Context(ctx); err != nil {
-		return err
-	}
-	if err := members.Check(r.ID, r.Address); err != nil {
+	if err := cmp.Or(check.Context(ctx), members.Check(r.ID, r.Address)); err != nil {
 		return err
 	}
 	if r.ID == r.Dead {

@@ -319,28 +319,18 @@ func (o *Options) checkReplica(errorf func(string, ...any)) {
 // fillDefaults sets unset options to their defaults, and clones Members, Quotas and Contacts, which the caller may
 // modify later.
 func (o *Options) fillDefaults() {
-	if o.Listen == "" {
-		o.Listen = o.Address
-	}
+	o.Listen = cmp.Or(o.Listen, o.Address)
 	if abs, err := filepath.Abs(o.Dir); err == nil && o.Dir != "" {
 		o.Dir = abs // the working directory may change before it is used again
 	}
-	if o.Cluster == "" {
-		o.Cluster = "quorumlock"
-	}
-	if o.Groups == 0 {
-		o.Groups = 1
-	}
+	o.Cluster = cmp.Or(o.Cluster, "quorumlock")
+	o.Groups = cmp.Or(o.Groups, 1)
 	if o.Owner == "" {
 		host, _ := os.Hostname()
 		o.Owner = host + "/" + strconv.Itoa(os.Getpid())
 	}
-	if o.SessionTTL == 0 {
-		o.SessionTTL = DefaultSessionTTL
-	}
-	if o.ElectionTimeout == 0 {
-		o.ElectionTimeout = DefaultElectionTimeout
-	}
+	o.SessionTTL = cmp.Or(o.SessionTTL, DefaultSessionTTL)
+	o.ElectionTimeout = cmp.Or(o.ElectionTimeout, DefaultElectionTimeout)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	} else {
