@@ -239,14 +239,3 @@ type decodedSegment struct {
 	events []locktype.Event
 	pages  []int32 // lock table page of each event
 }
-
-// newOwnerMap returns a map with a key for each session in events, for the caller to fill with owner names.
-func newOwnerMap(events []locktype.Event) map[sessions.ID]string {
-	owners := make(map[sessions.ID]string)
-	for i := range events {
-		if i == 0 || events[i].Session != events[i-1].Session {
-			owners[events[i].Session] = ""
-		}
-	}
-	return owners
-}

@@ -66,24 +66,18 @@ func (ls *State) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[
 func (ls *State) describeChunk(names []string) []locktype.LockInfo {
 	infos := make([]locktype.LockInfo, 0, len(names))
 	for _, g := range ls.Groups {
-		infos = g.appendLockInfos(infos, names)
+		g.Machine.View(func(state lockfsm.View) {
+			for _, name := range names {
+				if ls.GroupOf(name) != g {
+					continue
+				}
+				if lock := state.Queue(name); lock != nil {
+					infos = append(infos, g.describeLock(state, lock))
+				}
+			}
+		})
 	}
 	slices.SortFunc(infos, func(a, b locktype.LockInfo) int { return strings.Compare(a.Name, b.Name) })
-	return infos
-}
-
-// appendLockInfos appends to infos a description of each given name that belongs to this group and is in use.
-func (g *Group) appendLockInfos(infos []locktype.LockInfo, names []string) []locktype.LockInfo {
-	g.Machine.View(func(state lockfsm.View) {
-		for _, name := range names {
-			if g.local.GroupOf(name) != g {
-				continue
-			}
-			if lock := state.Queue(name); lock != nil { // the lock's holders and waiters; nil if it is not in use
-				infos = append(infos, g.describeLock(state, lock))
-			}
-		}
-	})
 	return infos
 }
 

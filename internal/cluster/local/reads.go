@@ -29,9 +29,6 @@ func (ls *State) ReadBarrier(ctx context.Context) error {
 	if err := check.Context(ctx); err != nil {
 		return err
 	}
-	if len(ls.Groups) == 1 {
-		return ls.Groups[0].ReadBarrier(ctx)
-	}
 	return proc.Parallel(ls.Groups, func(g *Group) error { return g.ReadBarrier(ctx) })
 }
 
@@ -111,11 +108,9 @@ func (g *Group) describeLock(state lockfsm.View, lock *queue.Queue) locktype.Loc
 	info := machine.Describe(state, lock)
 	g.local.Mu.Lock()
 	defer g.local.Mu.Unlock()
-	deadline := func(id lockfsm.TimerID) (until time.Time) {
-		if until, ok := g.timers.deadline(id); ok {
-			return until.Round(0)
-		}
-		return time.Time{}
+	deadline := func(id lockfsm.TimerID) time.Time {
+		until, _ := g.timers.deadline(id) // zero unless the timer runs
+		return until.Round(0)
 	}
 	// A lock delay blocks grants for a while after a holder was lost. Its timer belongs to no request, so RequestSeq
 	// holds the delay's ID.

@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/machine"
 	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // Watch yields a snapshot of the locks with a prefix, and then an event for each change.
@@ -216,7 +217,12 @@ func (w *watcher) catchUp(r *groupCursor, end uint64) (ok, intact bool) {
 
 // fillOwners sets the Owner of each event to the display name of its session.
 func (g *Group) fillOwners(events []locktype.Event) {
-	owners := newOwnerMap(events)
+	owners := make(map[sessions.ID]string)
+	for i := range events {
+		if i == 0 || events[i].Session != events[i-1].Session {
+			owners[events[i].Session] = ""
+		}
+	}
 	g.Machine.View(func(state lockfsm.View) {
 		for id := range owners {
 			owners[id] = strings.Clone(state.Owner(id))
