@@ -54,6 +54,7 @@ func TestInstances(t *testing.T) {
 	b.url = serveNode(t, restarted.Start())
 	b.look("cluster", "light", 1280, 800)
 	b.await(".members .badge.bad + .quiet") // it has learned that the silent instance is a voter
+	b.await(".health.bad #next-step")
 	b.inspect("restarted", "cluster")
 	text := eval[string](b, `document.body.textContent`)
 	require.Contains(t, text, leader.Options.Host)
