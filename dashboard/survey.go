@@ -10,7 +10,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
-	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
@@ -158,7 +158,7 @@ func isElection(info *quorumlock.LockInfo) bool {
 
 // isStandby reports whether the waiters of a lock only stand by to take over, as those of an election or a job do.
 func isStandby(info *quorumlock.LockInfo) bool {
-	return isElection(info) || strings.HasSuffix(info.Name, node.JobLockSuffix)
+	return isElection(info) || strings.HasSuffix(info.Name, cron.LockSuffix)
 }
 
 func isContended(info *quorumlock.LockInfo) bool { return len(info.Waiters) > 0 && !isStandby(info) }

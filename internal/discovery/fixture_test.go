@@ -236,8 +236,9 @@ func (r *fakeReplica) stallClose(t *testing.T) (resume func()) {
 	return resume
 }
 
-func (r *fakeReplica) RaftState() RaftState     { return RaftState{} }
-func (r *fakeReplica) Stopped() <-chan struct{} { return r.failed }
+func (r *fakeReplica) ClientNumbers() map[string]uint64 { return nil }
+func (r *fakeReplica) RaftState() RaftState             { return RaftState{} }
+func (r *fakeReplica) Stopped() <-chan struct{}         { return r.failed }
 
 func (r *fakeReplica) Err() error {
 	if proc.IsClosed(r.failed) {

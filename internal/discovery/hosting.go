@@ -38,6 +38,8 @@ type Replica interface {
 	Status() (locktype.Status, health.Report)
 	// Voters returns the health of each voter.
 	Voters() []locktype.ReplicaHealth
+	// ClientNumbers returns the numbers of the clients, by their keys.
+	ClientNumbers() map[string]uint64
 	Roster() *members.Roster
 	// SetNewcomers names the members that should get no duties. It must not block.
 	SetNewcomers(ids []uint64)

@@ -87,13 +87,10 @@ func (in *Instance) leaderRows(ctx context.Context) []Row {
 	return response.Rows
 }
 
-// A ClientRegistry is a Replica that knows the numbers of the clients, by their keys.
-type ClientRegistry interface{ ClientNumbers() map[string]uint64 }
-
 // knownRows describes the instances without asking any.
 func (in *Instance) knownRows() (rows []Row) {
 	var clients map[string]uint64
-	if r, ok := in.Hosted().(ClientRegistry); ok {
+	if r := in.Hosted(); r != nil {
 		clients = r.ClientNumbers()
 	}
 	in.mu.Lock()

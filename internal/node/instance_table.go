@@ -19,7 +19,7 @@ func (n *Node) Instances(ctx context.Context) InstanceTable {
 	return InstanceTable{}
 }
 
-// ClientNumbers implements discovery.ClientRegistry.
+// ClientNumbers implements discovery.Replica.
 func (h *hostedReplica) ClientNumbers() map[string]uint64 {
 	numbers := make(map[string]uint64)
 	h.local.Groups[0].Machine.View(func(state lockfsm.View) {
