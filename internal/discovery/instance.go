@@ -62,8 +62,9 @@ type Instance struct {
 	replan    chan struct{}                  // makes a leader plan the members now
 	joined    chan struct{}                  // see Joined
 
-	lookupInstances lookupFunc // doubts the hosts file; nil on a simulated network
-	checkedList     []string   // the answer by which the own name was last checked; only listLoop uses it
+	tableTimeout    raft.Timeout // for the leader's table of instances
+	lookupInstances lookupFunc   // doubts the hosts file; nil on a simulated network
+	checkedList     []string     // the answer by which the own name was last checked; only listLoop uses it
 
 	mu          sync.Mutex // guards the fields below; acquired before the mutexes of the client
 	address     string     // "" until it is found in the list

@@ -67,14 +67,16 @@ func (in *Instance) Table(ctx context.Context) Table {
 
 // leaderRows asks another instance that leads, or returns nil. It is no exchange, whose failure would count against the
 // leader.
-func (in *Instance) leaderRows(ctx context.Context) []Row {
+func (in *Instance) leaderRows(ctx context.Context) (rows []Row) {
 	in.mu.Lock()
 	leader, found := in.following.leader, in.hasLeaderLocked() && in.following.leader != in.address
 	in.mu.Unlock()
 	if !found || ctx.Err() != nil {
 		return nil
 	}
-	ctx, cancel := in.Clock.WithTimeout(ctx, in.unit())
+	attempt, start := in.tableTimeout.Begin(in.unit()), in.Uptime()
+	defer func() { attempt.End(in.Uptime()-start, rows != nil) }()
+	ctx, cancel := in.Clock.WithTimeout(ctx, attempt.TimeLimit)
 	defer cancel()
 	s, err := in.dial(ctx, leader)
 	if err != nil {
