@@ -142,7 +142,7 @@ func (in *Instance) maybeAdoptLocked(r *report, listsUs bool) bool {
 		return false
 	}
 	if f.ran {
-		in.Log.Warn(replacedCluster, "address", r.Address)
+		in.Log.Warn(replacedCluster, "address", r.Address, "instance", r.name())
 	}
 	in.predecessor = ""
 	in.followLocked(r.Cluster)

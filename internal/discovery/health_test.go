@@ -30,6 +30,7 @@ func TestHealthThroughAnOutage(t *testing.T) {
 		}
 		d.AwaitHealthy(time.Minute)
 		survivor, lost := d.Roles()
+		survivor.Hold("fast/a")
 		d.Crash(lost[0])
 		name := fmt.Sprintf("%s (%s)", lost[0].Options.Host, lost[0].Address)
 		survivor.AwaitSummary(quorumlock.HealthCritical, name+" unreachable")
@@ -40,6 +41,10 @@ func TestHealthThroughAnOutage(t *testing.T) {
 		for _, in := range []*testcluster.Node{added, survivor} {
 			in.AwaitSummary(quorumlock.HealthNoMajority, "must answer or leave the list")
 			require.Contains(t, diagnose(in).NextStep(), "Restart instances that have crashed")
+		}
+		for _, lock := range []string{"a", "fast/a"} {
+			_, err := survivor.Acquire(testenv.Within(t, 3*time.Second), lock)
+			require.ErrorContains(t, err, "must answer or leave the list", lock)
 		}
 
 		d.Delete(lost...)

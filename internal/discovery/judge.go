@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
@@ -19,8 +20,7 @@ func judge(reports []*report, stuck time.Duration) string {
 		case r.Groups != own.Groups:
 			return fmt.Sprintf("Options.Groups is %d at %s and %d at %s: it must be the same", own.Groups, own.name(), r.Groups, r.name())
 		case r.List != own.List:
-			return fmt.Sprintf("the lists of Discover differ: %s has %d addresses, and %s has %d. A cached answer should expire soon. "+
-				"Otherwise the list must name all instances, not a sample", own.name(), own.ListSize, r.name(), r.ListSize)
+			return fmt.Sprintf("the lists of Discover differ: %s has %d addresses, and %s has %d. %s", own.name(), own.ListSize, r.name(), r.ListSize, health.ListAdvice)
 		}
 	}
 	for _, r := range reports {

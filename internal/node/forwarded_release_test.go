@@ -36,6 +36,6 @@ func TestForwardedReleaseIsSentOnce(t *testing.T) {
 		require.Empty(t, released)
 		err = <-released
 		require.ErrorIs(t, err, quorumlock.ErrNoQuorum)
-		require.ErrorContains(t, err, serving.Address+", and may or may not have taken effect")
+		require.ErrorContains(t, err, serving.Address+"), and may or may not have taken effect")
 	})
 }

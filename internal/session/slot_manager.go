@@ -143,7 +143,7 @@ func (m *SlotManager) ApplySnapshot(group int, snapshot []byte) error {
 // OutageError overrides Manager.OutageError. It prefers the parent's outage, since a slot has no owner while the cluster
 // has no quorum.
 func (m *SlotManager) OutageError() error {
-	if outage := m.parent.outage.Load(); outage != nil {
+	if outage := cmp.Or(m.parent.explanation.Load(), m.parent.outage.Load()); outage != nil {
 		return outage
 	}
 	return m.Manager.OutageError()
