@@ -215,14 +215,14 @@ func (t *tool) showMembers(ctx context.Context) error {
 	if t.json {
 		return t.printJSON(c.Members)
 	}
-	return firstError(t.printMembers("" /* separator */, c), func() error { return t.warn("" /* prefix */, c.Warnings) })
+	return firstError(t.printMembers("" /* separator */, c, 9 /* nameColumn: scripts count the released columns */), func() error { return t.warn("" /* prefix */, c.Warnings) })
 }
 
 // printMembers prints the table of instances, or else that of the replicas.
-func (t *tool) printMembers(separator string, c api.Cluster) error {
-	head, members := "REPLICA\tADDRESS\tZONE\tROLE\tLEVEL\tSESSIONS\tHOLDS\tWAITS\tCLIENTS\tERROR", c.Members
+func (t *tool) printMembers(separator string, c api.Cluster, nameColumn int) error {
+	head, members := strings.Fields("REPLICA ADDRESS ZONE ROLE LEVEL SESSIONS HOLDS WAITS CLIENTS ERROR"), c.Members
 	if len(c.Instances) > 0 {
-		head, members = "INSTANCE\t"+head, c.Instances
+		head, members = slices.Insert(head, nameColumn, "INSTANCE"), c.Instances
 	}
 	var rows []string
 	for _, m := range members {
@@ -234,10 +234,11 @@ func (t *tool) printMembers(separator string, c api.Cluster) error {
 		} else if c.Instance { // an older release counts only for the replica, which holds nothing
 			m.Sessions, m.Holds, m.Waits = nil, nil, nil
 		}
-		rows = append(rows, formatCells(append(name, nonZero(m.Replica), m.Address, m.Zone, formatRole(c, m), formatLevel(m),
-			formatCount(m.Sessions), formatCount(m.Holds), formatCount(m.Waits), formatCount(m.Clients), formatTrouble(m))...))
+		cells := []any{nonZero(m.Replica), m.Address, m.Zone, formatRole(c, m), formatLevel(m),
+			formatCount(m.Sessions), formatCount(m.Holds), formatCount(m.Waits), formatCount(m.Clients), formatTrouble(m)}
+		rows = append(rows, formatCells(slices.Insert(cells, nameColumn, name...)...))
 	}
-	return t.printTable(separator+head, rows...)
+	return t.printTable(separator+strings.Join(head, "\t"), rows...)
 }
 
 // formatTrouble returns a member's error with its age, since a failed connection is remembered for a while.

@@ -84,7 +84,7 @@ func TestInstancesAppearByHostName(t *testing.T) {
 		names := strings.NewReplacer("VOTER", "pod-"+voter.Name, "OTHER", "pod-"+other.Name)
 		for command, patterns := range map[string][]string{
 			"status":      {`OTHER +ok +VOTER `, `only 1 of 2 instances votes`, `\nVOTER .* leader `},
-			"members":     {`\nVOTER .* leader +\d+ +1 +2 +1 `, `\nOTHER .* non-voter +\d+ +1 +1 +0 `},
+			"members":     {`\n\d+ +\S+ +- +leader +\d+ +1 +2 +1 +\d +VOTER `, ` non-voter +\d+ +1 +1 +0 +\d +OTHER `},
 			"lock mailer": {`mailer is held, 1 waiting`, `holds .* instance OTHER`, `waits 1 .* instance VOTER`},
 			"sessions":    {`instance OTHER`, `instance VOTER`},
 			"clients":     {`OTHER +VOTER`},

@@ -108,7 +108,7 @@ func (t *tool) showStatus(all []replicaStatus) error {
 		_, err = fmt.Fprintf(t.out, "note: only 1 of %d instances votes, so its crash interrupts all locks. It takes 3 running instances to tolerate one\n", len(best.Instances))
 	}
 	if err == nil && len(best.Instances) > 0 {
-		err = t.printMembers("\n", best)
+		err = t.printMembers("\n", best, 0 /* nameColumn */)
 	}
 	if err == nil && len(groups) > 0 {
 		err = t.printTable("\nURL\tGROUP\tQUORUM\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", groups...)
