@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/node"
 )
@@ -167,16 +168,19 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 var pagesServedBeforeID = map[string]bool{"cluster": true, "busiest": true}
 
 func (h *handler) servePage(resp *responder, p page) {
-	s := h.node.Status()
+	s, report := (*node.Node)(h.node).Diagnose()
 	ctx, cancel := context.WithTimeout(resp.r.Context(), pageLoadTimeout)
 	defer cancel()
-	switch {
-	case s.Health.Level != quorumlock.HealthNoMajority || lacksID(s):
+	switch inGrace := report.Cause == health.GracePeriod && h.deployment() == raft.WithDiscover; {
+	case s.Health.Level != quorumlock.HealthNoMajority && !inGrace || lacksID(s):
 	case !s.Client:
 		resp.stale, ctx = true, context.WithValue(quorumlock.AllowStale(ctx), staleKey{}, true)
 	case !pagesServedBeforeID[resp.pageName] && resp.pageName != "live": // the read would only wait for its timeout
-		resp.writeError(&httpError{http.StatusServiceUnavailable, "No quorum, and this process has no replica whose last known state " +
-			"it could show. Ask a replica: " + s.Health.Summary + "."})
+		why := "No quorum, and this process has no replica whose last known state it could show. Ask a replica: "
+		if inGrace {
+			why = "Nothing to show yet: "
+		}
+		resp.writeError(&httpError{http.StatusServiceUnavailable, why + s.Health.Summary + "."})
 		return
 	}
 	data, err := p.load(h, ctx, resp.r)

@@ -101,3 +101,19 @@ func TestInstancesThatShareAHostDiffer(t *testing.T) {
 		require.NotContains(t, get(h, "/").Body.String(), "<i>")
 	})
 }
+
+func TestPagesOfSurvivorsInAGracePeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := namedInstances(t, 4)
+		c.Kill(c.Voters()[:2]...)
+		for _, n := range c.Running() {
+			n.AwaitSummary(quorumlock.HealthStarting, "grants no locks")
+			h, start := New(n.Node, Options{}), time.Now()
+			require.Contains(t, get(h, "/locks").Body.String(), "grants no locks")
+			require.Less(t, time.Since(start), pageLoadTimeout)
+			page := get(h, "/").Body.String()
+			require.Contains(t, page, "<b>Next step:</b> Wait")
+			require.NotContains(t, page, "No majority")
+		}
+	})
+}
