@@ -147,7 +147,7 @@ type Options struct {
 	// containers whose hostname changes at each start. A directory is bound to one such label, so that two machines
 	// cannot both use a copy of it or a shared disk. Host must therefore differ between replicas, and move with the
 	// directory. For a directory that was used without Host, see docs/OPERATIONS.md, "hostnames that change". At most
-	// 255 bytes of UTF-8. Default: the hostname.
+	// 255 bytes of UTF-8. With Discover, it also names the instance for operators. Default: the hostname.
 	Host string
 
 	// Zone is this replica's failure domain, such as a data center. Admin.Members shows it, and Status warns if the
