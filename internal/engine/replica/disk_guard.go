@@ -8,6 +8,7 @@ import (
 	"github.com/lni/dragonboat/v4/statemachine"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
 // A diskGuard confines a disk failure to a disposable replica. Dragonboat would panic in one of its own goroutines, so
@@ -45,17 +46,7 @@ func (g *diskGuard) try(op func() error) bool {
 func (g *diskGuard) hasFailed() bool { return g != nil && g.failed.Load() }
 
 // hasDroppedWrites reports whether dragonboat may take entries for durable that are not. g may be nil.
-func (g *diskGuard) hasDroppedWrites() bool {
-	if !g.hasFailed() {
-		return false
-	}
-	select {
-	case <-g.stopped:
-		return true
-	default:
-		return false
-	}
-}
+func (g *diskGuard) hasDroppedWrites() bool { return g.hasFailed() && proc.IsClosed(g.stopped) }
 
 // observe fails the replica if err is a disk failure, and returns err. If g is nil, it only returns err.
 func (g *diskGuard) observe(err error) error {

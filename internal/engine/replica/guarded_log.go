@@ -8,6 +8,8 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/dragonboat/v4/raftpb"
 	"github.com/lni/dragonboat/v4/statemachine"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
 type guardedLogFactory struct {
@@ -78,13 +80,11 @@ func (l guardedLog) RemoveEntriesTo(shard, replica, last uint64) error {
 }
 
 func (l guardedLog) CompactEntriesTo(shard, replica, last uint64) (<-chan struct{}, error) {
-	done := make(chan struct{})
-	defer close(done) // the store works synchronously
 	l.guard.try(func() error {
 		_, err := l.ILogDB.CompactEntriesTo(shard, replica, last)
 		return err
 	})
-	return done, nil
+	return proc.Closed, nil // the store works synchronously
 }
 
 // Close ignores an error, since nothing depends on the closing record. If NewNodeHost is failing, that error would

@@ -138,7 +138,7 @@ func newReplica(cfg Config, dir *datadir.Dir, machines []raft.StateMachine, ev r
 	r.forwarder, r.slackFunc = newForwarder(), cfg.SchedulingSlack
 	r.delays.reports, r.delays.changed = make(map[uint64]timedDelays), make(chan struct{}, 1)
 	for i := range machines {
-		s := &shard{r: r, id: shardIDOf(i), leaderChanged: make(chan struct{})}
+		s := &shard{r: r, id: shardIDOf(i)}
 		s.leader.Store(&leadership{})
 		s.reads = newReadQueue(len(machines), s.readIndex, s.readOverdue)
 		s.batcher.propose, s.batcher.isPaced = s.proposeBatch, cfg.IsPaced

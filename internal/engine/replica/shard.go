@@ -12,6 +12,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
 // A shard implements raft.Engine for one Raft group.
@@ -25,7 +26,7 @@ type shard struct {
 	reads   *readQueue
 
 	leader        atomic.Pointer[leadership]
-	leaderChanged chan struct{} // closed and replaced, under r.mu, when leader changes
+	leaderChanged proc.Broadcast
 
 	lastLeader     atomic.Pointer[leadership] // the last value of leader that named a replica; nil if none did
 	transferTarget atomic.Uint64              // target of the leadership transfer in progress, or 0
@@ -156,12 +157,10 @@ func (r *Replica) awaitResult(ctx context.Context, state *dragonboat.RequestStat
 }
 
 func (r *Replica) closedOr(err error) error {
-	select {
-	case <-r.closing:
+	if proc.IsClosed(r.closing) {
 		return raft.ErrClosed
-	default:
-		return err
 	}
+	return err
 }
 
 // leaderListener receives leader changes on dragonboat's event goroutine.
@@ -177,9 +176,8 @@ func (l leaderListener) LeaderUpdated(info raftio.LeaderInfo) {
 	if s.leader.Store(now); now.replica != 0 {
 		s.lastLeader.Store(now)
 	}
+	s.leaderChanged.Notify()
 	r.mu.Lock()
-	close(s.leaderChanged)
-	s.leaderChanged = make(chan struct{})
 	notify := r.events.OnLeaderChange
 	r.mu.Unlock()
 	r.registry.signalChange() // a snapshot may have changed the membership
@@ -210,9 +208,7 @@ func (s *shard) Transfer(ctx context.Context, to uint64) error {
 	ticker := time.NewTicker(r.electionTimeout)
 	defer ticker.Stop()
 	for due := true; ; {
-		r.mu.Lock()
-		changed := s.leaderChanged
-		r.mu.Unlock()
+		changed := s.leaderChanged.Wait()
 		if now, _ := s.Leader(); now == to {
 			return nil
 		}
