@@ -11,21 +11,6 @@ import (
 // everything, the same error is raised as an ordinary panic and OnFatal is not called (see insideCatchPanic).
 type fatalPanic struct{ error }
 
-// recoverMessagePanic runs call, which passes a peer's message to dragonboat, and converts a panic to an error. A
-// fatalPanic, which means a disk failure or corrupt state, is propagated.
-func recoverMessagePanic(call func() error) (err error) {
-	defer func() {
-		switch p := recover().(type) {
-		case nil:
-		case fatalPanic:
-			panic(p)
-		default:
-			err = panicError("handle a peer's message", p)
-		}
-	}()
-	return call()
-}
-
 // catchPanic runs call, a call into dragonboat, and converts any panic to an error. op names the operation.
 func catchPanic(op string, call func() error) (err error) {
 	defer func() {

@@ -161,7 +161,7 @@ func (t *raftTransport) receive(from uint64, kind peer.Kind, payload []byte) err
 		return t.handleRemovals(payload)
 	case kindChunk:
 		var chunk raftpb.Chunk
-		if err := recoverCodecPanic(func() error { return chunk.Unmarshal(payload) }); err != nil {
+		if err := catchPanic("decode", func() error { return chunk.Unmarshal(payload) }); err != nil {
 			return err
 		}
 		rule := validateChunk(&chunk)
@@ -200,7 +200,7 @@ func (t *raftTransport) storeChunk(chunk raftpb.Chunk) error {
 // messages or for another replica's.
 func (t *raftTransport) decodeBatch(from uint64, kind peer.Kind, payload []byte) (raftpb.MessageBatch, error) {
 	var batch raftpb.MessageBatch
-	err := recoverCodecPanic(func() (err error) {
+	err := catchPanic("decode", func() (err error) {
 		if kind == kindBatch {
 			return batch.Unmarshal(payload)
 		}
@@ -247,13 +247,18 @@ const ruleCorrectAddressing = "From must be the connected peer, To must be this 
 const ruleNoPanic = "a message must not make dragonboat panic"
 
 // deliverSafely runs call, which passes a validated message to dragonboat. It converts a panic to an error, which only
-// closes the connection.
-func (t *raftTransport) deliverSafely(from uint64, what string, call func() error) error {
-	var callErr error
-	if err := recoverMessagePanic(func() error { callErr = call(); return nil }); err != nil {
-		return fmt.Errorf("%w: %w", t.rejectInvalid(from, what, ruleNoPanic), err)
-	}
-	return callErr
+// closes the connection. A fatalPanic, which means a disk failure or corrupt state, is propagated.
+func (t *raftTransport) deliverSafely(from uint64, what string, call func() error) (err error) {
+	defer func() {
+		switch p := recover().(type) {
+		case nil:
+		case fatalPanic:
+			panic(p)
+		default:
+			err = fmt.Errorf("%w: %w", t.rejectInvalid(from, what, ruleNoPanic), panicError("handle a peer's message", p))
+		}
+	}()
+	return call()
 }
 
 // rejectInvalid returns the error for an invalid message. It logs the violation at most once a minute per peer and
@@ -263,17 +268,6 @@ func (t *raftTransport) rejectInvalid(from uint64, what, rule string) error {
 		t.logger.Warn("connection ended: a peer sent an invalid message", "peer", from, "type", what, "rule", rule)
 	}
 	return fmt.Errorf("%w: %s from %d: %s", errInvalidMessage, what, from, rule)
-}
-
-// recoverCodecPanic runs codec, which decodes or encodes a value, and converts a panic to an error, so that malformed
-// input cannot stop the process.
-func recoverCodecPanic(codec func() error) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = panicError("decode", p)
-		}
-	}()
-	return codec()
 }
 
 // GetConnection implements raftio.ITransport. The returned connection redials by itself, because dragonboat would wait

@@ -115,7 +115,7 @@ func validateEntries(entries []raftpb.Entry) string {
 			}
 		case raftpb.ConfigChangeEntry:
 			var change raftpb.ConfigChange
-			if recoverCodecPanic(func() error { return change.Unmarshal(e.Cmd) }) != nil {
+			if catchPanic("decode", func() error { return change.Unmarshal(e.Cmd) }) != nil {
 				return "a configuration change must be decodable"
 			}
 			switch change.Type {
