@@ -162,22 +162,3 @@ func testReplicaReturnsByPortions(t *testing.T) {
 	require.Greater(t, len(way.portions), count*size/raftlog.MaxReadBytes)
 	require.Less(t, sent, 2*len(want)*(size+100), "portions were sent again and again")
 }
-
-func TestSnapshotPace(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var p rateLimiter
-		began := time.Now()
-		for range 5 {
-			require.NoError(t, p.wait(t.Context(), snapshotRate/4))
-		}
-		require.Equal(t, time.Second, time.Since(began), "a second for what is sent in a second")
-		time.Sleep(time.Minute)
-		began = time.Now()
-		require.NoError(t, p.wait(t.Context(), 1))
-		require.Zero(t, time.Since(began), "a pause counts")
-		require.NoError(t, p.wait(t.Context(), snapshotRate))
-		ctx, cancel := context.WithCancel(t.Context())
-		cancel()
-		require.ErrorIs(t, p.wait(ctx, 1), context.Canceled)
-	})
-}

@@ -4,16 +4,17 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/dragonboat/v4/raftpb"
+	"golang.org/x/time/rate"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-// snapshotRate limits a snapshot transfer, in bytes per second.
-const snapshotRate = 64 << 20
+// chunksPerSecond limits a transfer to 64 MiB a second, to leave network, disk and CPU capacity for latency-sensitive
+// work. All chunks but the last have 2 MiB.
+const chunksPerSecond = 32
 
 // GetSnapshotConnection implements raftio.ITransport. It waits until another transfer to the follower is permitted, and
 // then dials it.
@@ -33,7 +34,7 @@ func (t *raftTransport) GetSnapshotConnection(ctx context.Context, target string
 		t.registry.Failed(id, addr)
 		return nil, err
 	}
-	return &snapshotConn{transport: t, ctx: ctx, conn: conn, transfer: transfer}, nil
+	return &snapshotConn{transport: t, ctx: ctx, conn: conn, transfer: transfer, limiter: rate.NewLimiter(chunksPerSecond, 1)}, nil
 }
 
 // A snapshotConn sends the chunks of one snapshot to a follower.
@@ -43,7 +44,7 @@ type snapshotConn struct {
 	conn      *peer.Conn
 	transfer  *outgoingSnapshot
 	buf       []byte
-	limiter   rateLimiter
+	limiter   *rate.Limiter
 	needed    bool     // the follower lacks the snapshot; if false, the chunks are dropped
 	unacked   []uint64 // sizes of the chunks not yet acknowledged
 }
@@ -76,7 +77,7 @@ func (c *snapshotConn) SendChunk(chunk raftpb.Chunk) error {
 	if err != nil {
 		return err
 	}
-	if err := c.limiter.wait(c.ctx, len(payload)); err != nil {
+	if err := c.limiter.Wait(c.ctx); err != nil {
 		return err
 	}
 	if err := c.conn.SendReliable(kindChunk, payload); err != nil {
@@ -109,20 +110,4 @@ func highest(ids map[uint64]bool, n int) map[uint64]bool {
 		kept[id] = true
 	}
 	return kept
-}
-
-// A rateLimiter limits a transfer to snapshotRate, to leave network, disk and CPU capacity for latency-sensitive work.
-type rateLimiter struct{ next time.Time }
-
-// wait blocks until n bytes may be sent or ctx is done.
-func (l *rateLimiter) wait(ctx context.Context, n int) error {
-	delay := time.NewTimer(time.Until(l.next))
-	defer delay.Stop()
-	select {
-	case <-delay.C:
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-	l.next = time.Now().Add(time.Duration(n) * time.Second / snapshotRate)
-	return nil
 }
