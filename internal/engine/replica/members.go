@@ -53,9 +53,7 @@ func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 	}
 	for voting, replicas := range map[bool]map[uint64]string{true: all.Nodes, false: all.NonVotings} {
 		for id := range replicas {
-			// Voting is the current role. NeverPromote comes from the replica's configuration.
-			m.Members = append(m.Members, raft.Member{ID: id, Address: r.registry.displayAddress(id), Zone: r.Zone(id),
-				Voting: voting, NeverPromote: !r.wantsToBeVoter(id), MaxLevel: r.maxLevel(id)})
+			m.Members = append(m.Members, r.member(id, voting))
 			m.Contacted[id] = id == r.id || r.registry.store.EverConnected(id)
 		}
 	}
@@ -177,19 +175,15 @@ func (r *Replica) recentlySeen(replica uint64, start time.Time) bool {
 	return ago >= 0 && ago < window
 }
 
-// maxLevel returns the highest feature level (version of the log format) that a replica supports, or 0 if unknown.
-func (r *Replica) maxLevel(replica uint64) int {
-	if replica == r.id {
-		return int(r.self.Level)
+// member describes a replica with the given current role. The rest comes from that replica's configuration.
+func (r *Replica) member(id uint64, voting bool) raft.Member {
+	m := raft.Member{ID: id, Address: r.registry.displayAddress(id), Voting: voting}
+	if id == r.id {
+		m.Zone, m.NeverPromote, m.MaxLevel = r.self.Zone, r.self.NoVote, int(r.self.Level)
+	} else {
+		m.Zone, m.NeverPromote, m.MaxLevel = r.registry.store.Zone(id), !r.registry.store.WantsVote(id), int(r.peers.LastLevel(id))
 	}
-	return int(r.peers.LastLevel(replica))
-}
-
-func (r *Replica) wantsToBeVoter(replica uint64) bool {
-	if replica == r.id {
-		return !r.self.NoVote
-	}
-	return r.registry.store.WantsVote(replica)
+	return m
 }
 
 // watchMembership processes each membership change: it records removed peers and notifies them. It returns when the

@@ -39,7 +39,7 @@ func (r *Replica) probeNonVoters() {
 func (r *Replica) nonVoterResponses(round int) (responses []raftpb.Message) {
 	shards := r.shardInfos()
 	slices.SortFunc(shards, func(a, b dragonboat.ShardInfo) int { return cmp.Compare(a.ShardID, b.ShardID) })
-	for id := range r.Addresses() {
+	for id := range r.addresses() {
 		var perShard []raftpb.Message
 		for _, shard := range shards {
 			if _, votes := shard.Replicas[id]; shard.LeaderID == r.id && len(shard.Replicas) > 0 && !votes && id != r.id {

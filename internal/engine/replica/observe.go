@@ -12,16 +12,17 @@ import (
 func (r *Replica) Observe() raft.Observation {
 	view := r.liveness()
 	o := raft.Observation{
-		Voters: r.shards[0].Members(), Contacts: make(map[uint64]raft.Contact), Unreachable: view.stillUnreachable(), Addresses: r.Addresses(),
-		Zones: map[uint64]string{r.id: r.self.Zone}, ElectionTimeouts: r.peers.ElectionTimeouts(), FeatureLevels: r.peers.Levels(),
+		Voters: r.shards[0].Members(), Contacts: make(map[uint64]raft.Contact), Unreachable: view.stillUnreachable(), Addresses: r.addresses(),
+		Zones: make(map[uint64]string), ElectionTimeouts: r.peers.ElectionTimeouts(), FeatureLevels: r.peers.Levels(),
 		Warnings: append(r.peers.ForeignPeers(), r.transport.snapshots.describeProgress(r.id, r.electionTimeout)...),
 	}
 	for id := range o.Voters {
 		o.Contacts[id] = view.contact(id)
 	}
 	for id := range o.Addresses {
-		o.Zones[id] = r.Zone(id)
+		o.Zones[id] = r.registry.store.Zone(id)
 	}
+	o.Zones[r.id] = r.self.Zone
 	maps.DeleteFunc(o.ElectionTimeouts, func(id uint64, _ time.Duration) bool { return r.registry.store.Removed(id) })
 	return o
 }
@@ -35,14 +36,7 @@ func (r *Replica) Lag() raft.Lag {
 // RoundTrip implements raft.Host.
 func (r *Replica) RoundTrip(group int) time.Duration { return r.shards[group].roundTrip() }
 
-func (r *Replica) Zone(replica uint64) string {
-	if replica == r.id {
-		return r.self.Zone
-	}
-	return r.registry.store.Zone(replica)
-}
-
-func (r *Replica) Addresses() map[uint64]string {
+func (r *Replica) addresses() map[uint64]string {
 	all := make(map[uint64]string)
 	for _, id := range slices.Concat(sortedIDs(r.registry.store.Addresses()), r.otherInitialMembers()) {
 		all[id] = r.registry.displayAddress(id)
