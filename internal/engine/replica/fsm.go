@@ -203,8 +203,7 @@ func PayloadOf(e raftpb.Entry) ([]byte, error) {
 	case e.Type == raftpb.EncodedEntry && e.Cmd[0] != plainEncoding: // the header byte has version, compression and session bits, all 0 here
 		return nil, fmt.Errorf("entry %d has an unknown encoding, %#x", e.Index, e.Cmd[0])
 	case e.Type == raftpb.EncodedEntry:
-		_, cmd := splitProposalID(e.Cmd[encodingHeaderLen:])
-		return cmd, nil
+		e.Cmd = e.Cmd[encodingHeaderLen:]
 	}
 	_, cmd := splitProposalID(e.Cmd)
 	return cmd, nil

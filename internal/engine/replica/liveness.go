@@ -56,7 +56,9 @@ func (r *Replica) livenessReportLoop() {
 		select {
 		case <-timer.C:
 			timer.Reset(r.schedule.Until(r.electionTimeout))
-			r.sendSnapshotNotices()
+			for _, id := range r.transport.snapshots.slowReceivers(r.electionTimeout) {
+				r.sendAsync(id, kindSnapshotNotice, nil)
+			}
 		case <-r.delays.changed:
 		case <-r.closing:
 			return
@@ -247,13 +249,10 @@ func (l *livenessReport) includes(id uint64) bool {
 // contact returns the reported contact with a replica, with the age of the report added to Ago. l may be nil. Ago is
 // negative if no contact is known.
 func (l *livenessReport) contact(id uint64) raft.Contact {
-	if l == nil {
+	if l == nil || !l.includes(id) {
 		return raft.Contact{Ago: -1}
 	}
-	reported, ok := l.voters[id]
-	if !ok {
-		return raft.Contact{Ago: -1}
-	}
+	reported := l.voters[id]
 	c := raft.Contact{Ago: reported.Ago, SnapshotStatus: peer.Printable(reported.CatchingUp), RoundTrip: reported.RoundTrip}
 	if c.Ago >= 0 {
 		c.Ago += time.Since(l.receivedAt)

@@ -230,19 +230,15 @@ func (s *shard) Transfer(ctx context.Context, to uint64) error {
 
 // Members implements raft.Engine. It returns the voters according to the locally applied configuration.
 func (s *shard) Members() map[uint64]string {
-	r := s.r
-	all := make(map[uint64]string)
-	for id := range r.registry.storedMembers {
-		all[id] = r.registry.displayAddress(id)
+	voters := s.r.registry.storedMembers // until a configuration is applied
+	for _, shard := range s.r.shardInfos() {
+		if shard.ShardID == s.id && len(shard.Replicas) > 0 {
+			voters = shard.Replicas
+		}
 	}
-	for _, shard := range r.shardInfos() {
-		if shard.ShardID != s.id || len(shard.Replicas) == 0 {
-			continue // another shard, or nothing applied yet
-		}
-		clear(all)
-		for id := range shard.Replicas {
-			all[id] = r.registry.displayAddress(id)
-		}
+	all := make(map[uint64]string)
+	for id := range voters {
+		all[id] = s.r.registry.displayAddress(id)
 	}
 	return all
 }

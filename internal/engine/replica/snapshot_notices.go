@@ -32,12 +32,3 @@ func (n *snapshotNotices) keepArriving(electionTimeout time.Duration) bool {
 	defer n.mu.Unlock()
 	return time.Since(n.last) < 2*electionTimeout && n.last.Sub(n.first) >= electionTimeout/2
 }
-
-// sendSnapshotNotices sends a notice to each follower whose transfers have lasted for an election timeout.
-func (r *Replica) sendSnapshotNotices() {
-	for _, id := range r.transport.snapshots.receivers() {
-		if isSlow := r.transport.snapshots.describeSlowTransfers(id, r.electionTimeout) != ""; isSlow {
-			r.sendAsync(id, kindSnapshotNotice, nil)
-		}
-	}
-}

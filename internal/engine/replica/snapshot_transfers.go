@@ -147,11 +147,11 @@ func (s *snapshotTransfers) recordChunk(c *raftpb.Chunk) {
 	s.incoming[c.ShardID] = incomingSnapshot{c.From, time.Now(), (c.ChunkId + 1) * c.ChunkSize, c.FileSize}
 }
 
-// receivers returns the followers that have a transfer.
-func (s *snapshotTransfers) receivers() []uint64 {
+// slowReceivers returns the followers whose transfers have lasted for an election timeout.
+func (s *snapshotTransfers) slowReceivers(electionTimeout time.Duration) []uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Collect(maps.Keys(s.followers))
+	return slices.DeleteFunc(slices.Collect(maps.Keys(s.followers)), func(id uint64) bool { return s.followers[id].describe(electionTimeout) == "" })
 }
 
 // describeSlowTransfers describes the transfers to a follower if they have lasted for an election timeout, and is ""
