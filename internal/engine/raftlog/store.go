@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,13 +56,7 @@ func (f Factory) Create(conf config.NodeHostConfig, _ config.LogDBCallback, dirs
 	if len(dirs) != 1 {
 		return nil, fmt.Errorf("raftlog: %d directories for one log", len(dirs))
 	}
-	fs := f.FS
-	if fs == nil {
-		fs = conf.Expert.FS
-	}
-	if fs == nil {
-		fs = vfs.Default
-	}
+	fs := cmp.Or(f.FS, conf.Expert.FS, vfs.Default)
 	s, err := Open(fs, fs.PathJoin(dirs[0], Directory), f)
 	if err != nil {
 		return nil, err
