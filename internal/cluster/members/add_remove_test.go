@@ -18,23 +18,11 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
-
-// removedFromAll returns the replicas that are out of all groups, as a node sees it.
-func removedFromAll(n *testcluster.Node) (removed map[uint64]bool) {
-	n.Cluster.T.Helper()
-	testenv.Eventually(n.Cluster.T, "a majority answers", func() bool {
-		var err error
-		removed, err = probe.Host(n.Node).(*replica.Replica).RemovedFromAllGroups()
-		return err == nil
-	})
-	return removed
-}
 
 // A sixth replica locks like any other without a vote, and takes the vote of one that
 // is removed. The removed one says so, whether it was up or down, and its id is used up.
@@ -203,7 +191,8 @@ func TestMembersInterrupted(t *testing.T) {
 			}
 			return m.Removed[5]
 		})
-		require.NotContains(t, removedFromAll(c.Replica(1)), uint64(5), "its peers may not refuse it yet")
+		c.Settle()
+		require.False(t, c.Replica(1).PeerStore().Removed(5), "its peers may not refuse it yet")
 		s, err := simtest.Membership(ctx, c.Replica(5).Node, 1)
 		require.NoError(t, err)
 		require.True(t, s.Member(5).Voting)
@@ -222,7 +211,7 @@ func TestMembersInterrupted(t *testing.T) {
 			return m.Member(6) != nil
 		})
 		c.Replica(1).Remove(ctx, 6) // it was to be a member
-		require.Contains(t, removedFromAll(c.Replica(1)), uint64(6))
+		testenv.Eventually(t, "it is out of all groups", func() bool { return c.Replica(1).PeerStore().Removed(6) })
 		simtest.GoesOn(t, c.ByID())
 	})
 }

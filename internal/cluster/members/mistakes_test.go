@@ -9,7 +9,6 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
@@ -21,9 +20,13 @@ import (
 func TestMembersMistakenJoiners(t *testing.T) {
 	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
-		c := testcluster.New(t, testcluster.Members(3), simtest.Brisk).Up()
+		c := testcluster.New(t, testcluster.Members(3), simtest.Brisk)
+		var logs [5]testenv.Lines // by replica ID
+		c.Each(func(n *testcluster.Node) { n.Options.Logger = logs[n.Options.ReplicaID].Logger() })
+		c.Up()
 		ctx := testenv.Within(t, testenv.Patience)
 		require.NoError(t, c.Replica(1).Admin().AddReplica(ctx, 4, c.Schedule().Address))
+		c.Replica(4).Options.Logger = logs[4].Logger()
 		c.StartReplicas(4)
 		for _, mistake := range []func(*quorumlock.Options){
 			func(o *quorumlock.Options) { o.Groups = 3 },
@@ -38,7 +41,7 @@ func TestMembersMistakenJoiners(t *testing.T) {
 		}
 		for _, id := range c.IDs() {
 			testenv.Eventually(t, "all are refused", func() bool {
-				refused := probe.Host(c.Replica(id).Node).(*replica.Replica).RejectionCount()
+				refused := logs[id].Count("a peer refuses this replica")
 				return refused >= 3 || id == 4 && refused == 2 // who joined was bootstrapped with nobody
 			})
 		}
@@ -60,7 +63,7 @@ func TestMembersRemovesItself(t *testing.T) {
 		require.ErrorIs(t, probe.Err(c.Replica(leader).Node), quorumlock.ErrRemoved)
 		c.StopReplicas(leader)
 		for _, id := range c.IDs() {
-			testenv.Eventually(t, "it is out of all groups", func() bool { return removedFromAll(c.Replica(id))[leader] })
+			testenv.Eventually(t, "it is out of all groups", func() bool { return c.Replica(id).PeerStore().Removed(leader) })
 		}
 		simtest.GoesOn(t, c.ByID())
 	})
@@ -86,7 +89,7 @@ func TestMembersRemovesItselfAfterAMissedCommit(t *testing.T) {
 		}
 		c.Faults.Heal()
 		c.Replica(3).Remove(ctx, 3)
-		testenv.Eventually(t, "it is out of all groups", func() bool { return removedFromAll(c.Replica(1))[3] })
+		testenv.Eventually(t, "it is out of all groups", func() bool { return c.Replica(1).PeerStore().Removed(3) })
 	})
 }
 

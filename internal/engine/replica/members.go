@@ -223,13 +223,6 @@ func (r *Replica) watchMembership() {
 	}
 }
 
-// RemovedFromAllGroups returns the replicas that were removed from every group. A replica is removed from one group at
-// a time, and is still needed until the last removal. Only tests call this method.
-func (r *Replica) RemovedFromAllGroups() (map[uint64]bool, error) {
-	removed, _, err := r.readRemovals()
-	return removed, err
-}
-
 // recordRemovals permanently blocks the removed replicas, notifies them, and reports the membership change.
 func (r *Replica) recordRemovals(removed map[uint64]bool) {
 	newlyRemoved := make(map[uint64]string)

@@ -12,7 +12,7 @@ import (
 type partialRemovals map[uint64][]uint64
 
 // readRemovals reads the committed membership of every shard. It returns the replicas that were removed from all
-// shards, and those that were removed from only some.
+// shards, and those that were removed from only some, which are still needed until their last removal.
 func (r *Replica) readRemovals() (complete map[uint64]bool, partial partialRemovals, err error) {
 	complete, partial = make(map[uint64]bool), make(partialRemovals)
 	for _, s := range r.shards {

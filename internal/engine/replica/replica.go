@@ -154,13 +154,6 @@ func (r *Replica) Group(i int) raft.Engine { return r.shards[i] }
 // PeerStore returns this replica's persistent records of its peers.
 func (r *Replica) PeerStore() *peer.Store { return r.registry.store }
 
-// RejectionCount returns the number of distinct rejections received from peers, up to maxLoggedRejections.
-func (r *Replica) RejectionCount() int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return len(r.loggedRejections)
-}
-
 // beginCall registers a call into dragonboat, which Close waits for. It reports false if the replica is closed;
 // otherwise the caller must call endCall.
 func (r *Replica) beginCall() bool {
