@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -24,13 +25,11 @@ func (r *Replica) bindDiskIDs(bindings map[uint64][16]byte) error {
 	for outOfDescriptors(err) {
 		delay := retry.Next()
 		r.logger.Warn("waiting for a file descriptor to record the ID bindings from the log", "err", err, "pause", delay)
-		select {
-		case <-time.After(delay):
-			replaced, err = r.registry.store.Bind(r.id, all)
-		case <-r.closing: // no message may pass without the bindings
-			r.transport.raftDisabled.Store(true)
+		if !r.awaitTimer(context.Background(), time.After(delay)) {
+			r.transport.raftDisabled.Store(true) // no message may pass without the bindings
 			return nil
 		}
+		replaced, err = r.registry.store.Bind(r.id, all)
 	}
 	switch {
 	case errors.Is(err, peer.ErrBindingConflict):

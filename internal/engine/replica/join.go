@@ -75,13 +75,8 @@ func (r *Replica) handleDiscovery(q peer.Query) peer.QueryResponse {
 func (r *Replica) searchPeers() {
 	timer := time.NewTimer(r.electionTimeout)
 	defer timer.Stop()
-	for {
-		select {
-		case <-timer.C:
-			timer.Reset(r.schedule.Until(r.electionTimeout))
-		case <-r.closing:
-			return
-		}
+	for r.awaitTimer(context.Background(), timer.C) {
+		timer.Reset(r.schedule.Until(r.electionTimeout))
 		var lost *raft.LostQuorum
 		if !r.shards[0].InContact() && !r.transport.raftDisabled.Load() {
 			var found map[uint64]string

@@ -58,13 +58,7 @@ func (s *shard) overridePendingTransfer(ctx context.Context, to uint64) {
 	}
 }
 
-// sleepPollInterval sleeps for one polling interval. It reports false if ctx is done or the replica is closing.
+// sleepPollInterval sleeps for one polling interval. Its result is that of awaitTimer.
 func (r *Replica) sleepPollInterval(ctx context.Context) bool {
-	select {
-	case <-time.After(r.electionTimeout / 200):
-		return true
-	case <-ctx.Done():
-	case <-r.closing:
-	}
-	return false
+	return r.awaitTimer(ctx, time.After(r.electionTimeout/200))
 }

@@ -214,9 +214,7 @@ func (r *Replica) watchMembership() {
 				r.recordRemovals(removed)
 				break
 			}
-			select {
-			case <-time.After(retry.Next()):
-			case <-r.closing:
+			if !r.awaitTimer(context.Background(), time.After(retry.Next())) {
 				return
 			}
 		}

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"time"
 
@@ -19,13 +20,8 @@ import (
 func (r *Replica) probeNonVoters() {
 	timer := time.NewTimer(r.electionTimeout)
 	defer timer.Stop()
-	for round := 0; ; round++ {
-		select {
-		case <-timer.C:
-			timer.Reset(r.schedule.Until(r.electionTimeout))
-		case <-r.closing:
-			return
-		}
+	for round := 0; r.awaitTimer(context.Background(), timer.C); round++ {
+		timer.Reset(r.schedule.Until(r.electionTimeout))
 		r.transport.filters.Inject(r.nonVoterResponses(round)...)
 	}
 }

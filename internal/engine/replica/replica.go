@@ -168,6 +168,17 @@ func (r *Replica) beginCall() bool {
 
 func (r *Replica) endCall() { r.calls.Done() }
 
+// awaitTimer waits for a timer. It reports false if ctx is done or the replica is closing.
+func (r *Replica) awaitTimer(ctx context.Context, timer <-chan time.Time) bool {
+	select {
+	case <-timer:
+		return true
+	case <-ctx.Done():
+	case <-r.closing:
+	}
+	return false
+}
+
 // Connect implements raft.Host.
 func (r *Replica) Connect(ctx context.Context, replica uint64) (raft.Stream, error) {
 	if !r.beginCall() {
