@@ -57,7 +57,10 @@ func (l *Log) Resume() {
 
 // Propose implements raft.Log. It applies the entry in the calling goroutine, once the log admits it.
 func (l *Log) Propose(ctx context.Context, entry []byte) error {
-	return l.run(ctx, func() { l.applyLocked(entry) })
+	return l.run(ctx, func() {
+		l.index++
+		l.machine.Apply([]raft.Entry{{Index: l.index, Cmd: entry}})
+	})
 }
 
 // TryPropose is like Propose, but returns ErrWouldBlock instead of waiting.
@@ -96,11 +99,6 @@ func (l *Log) RoundTrip(int) time.Duration { return 0 }
 func (l *Log) Close() error {
 	l.Pause()
 	return nil
-}
-
-func (l *Log) applyLocked(entry []byte) {
-	l.index++
-	l.machine.Apply([]raft.Entry{{Index: l.index, Cmd: entry}})
 }
 
 // run calls f with l.mu held, after waiting until the log is running and admit succeeds.

@@ -20,6 +20,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/engine/raftlog"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
@@ -148,13 +149,13 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 }
 
 func (r *Replica) startHost(cfg Config) error {
-	store := r.logStore(cfg)
-	files, logFiles, err := r.dir.PrepareEngine(dragonboatFS, store.FS, r.logger)
+	files, logFiles, err := r.dir.PrepareEngine(dragonboatFS, logDisk(cfg), r.logger)
 	if err != nil {
 		return err
 	}
-	store.FS = logFiles
-	var log config.LogDBFactory = store
+	// The log store copes with a lack of file descriptors itself, so its file system must not block and retry as retryFS does.
+	var log config.LogDBFactory = raftlog.Factory{FS: logFiles, SegmentSize: cfg.SegmentSize, ReadThrottle: &r.transport.readThrottle,
+		OnSync: r.onLogSync, OnOpen: func(s *raftlog.Store) { r.transport.logStore = s }}
 	if cfg.WrapFiles != nil {
 		files = cfg.WrapFiles(files)
 	}

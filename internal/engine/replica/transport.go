@@ -345,13 +345,6 @@ func parseTarget(target string) (uint64, error) {
 	return id, nil
 }
 
-// logStore returns the factory of the log store. The store copes with a lack of file descriptors itself, so its file
-// system must not block and retry as retryFS does.
-func (r *Replica) logStore(cfg Config) raftlog.Factory {
-	return raftlog.Factory{FS: logDisk(cfg), SegmentSize: cfg.SegmentSize, ReadThrottle: &r.transport.readThrottle, OnSync: r.onLogSync,
-		OnOpen: func(s *raftlog.Store) { r.transport.logStore = s }}
-}
-
 func newRaftTransport(r *Replica, cfg *Config) *raftTransport {
 	t := &raftTransport{r: r, self: r.id, shardCount: uint64(len(r.shards)), registry: r.registry, logger: r.logger, rememberedIDs: cfg.RememberedIDs, onProposal: r.handleForwardedProposal}
 	_, heartbeatTicks := ticks(r.electionTimeout)
