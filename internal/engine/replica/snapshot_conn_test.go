@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -26,4 +27,17 @@ func TestSnapshotCarriesOnlyTheLatestRemovals(t *testing.T) {
 		c.addNonVoter(6)
 		require.Equal(t, []uint64{4, 5}, slices.Sorted(maps.Keys(c.membershipSoon(6).Removed)))
 	})
+}
+
+func TestSnapshotPace(t *testing.T) {
+	sender, receiver := newTransportEnd(t, 1), newTransportEnd(t, 2)
+	sender.registry.membersOption[2] = receiver.addr
+	conn, err := sender.GetSnapshotConnection(t.Context(), "2")
+	require.NoError(t, err)
+	defer conn.Close()
+	start := time.Now()
+	for id := range uint64(3) {
+		require.NoError(t, conn.SendChunk(snapshotPart(1, id+1)))
+	}
+	require.Greater(t, time.Since(start), 60*time.Millisecond, "two chunks of 2 MiB at 64 MiB a second")
 }
