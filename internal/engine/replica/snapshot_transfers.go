@@ -85,7 +85,7 @@ func (s *snapshotTransfers) hasTransferTo(follower uint64) bool {
 
 // awaitTurnAndCheckNeeded waits for the group's running transfer to finish, and reports whether the snapshot is still
 // needed. firstChunk identifies the group and the snapshot. Dragonboat may start a transfer while another is running,
-// when the delayed result of an earlier transfer reaches it. Concurrent transfers would make the follower discard both.
+// in a new term or on the delayed result of an earlier one. The follower would then discard the chunks that it has.
 func (o *outgoingSnapshot) awaitTurnAndCheckNeeded(ctx context.Context, firstChunk *raftpb.Chunk) (needed bool, err error) {
 	o.tracker.mu.Lock()
 	if o.queue.groups[firstChunk.ShardID] == nil {

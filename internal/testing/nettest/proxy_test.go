@@ -64,26 +64,21 @@ func TestSnapshotsOverASlowPath(t *testing.T) {
 	for _, groups := range []int{1, 32} {
 		t.Run(fmt.Sprint(groups, " groups"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newProxiedCluster(t)
-				c.Each(func(r *testcluster.Node) {
-					r.Options.Groups = groups
-					probe.Tune(&r.Options, 0, 20)
-				})
-				leader, followers := c.Up().Settle().Roles()
-				laggard := followers[0]
-				laggard.Stop()
-				fill(leader, state)
-				// A restart drops the log behind the snapshots. With the default interval no newer one replaces them.
-				c.Each((*testcluster.Node).Stop)
-				c.Each(func(r *testcluster.Node) { probe.Tune(&r.Options, 0, 0) })
+				leader, followers := stopWithLaggard(t, groups, state)
+				c, laggard := leader.Cluster, followers[0]
 				leader.Start()
 				followers[1].Start()
 				leader.RequireLocks(10 * election)
 
 				laggard.Host.SetBandwidth(bandwidth)
 				before := laggard.Host.Stats().Received
+				dialsBefore := map[*testcluster.Node]int{leader: leader.Host.Stats().Dialled, followers[1]: followers[1].Host.Stats().Dialled}
 				laggard.Start()
 				time.Sleep(5 * election)
+				installed := slices.DeleteFunc(laggard.Status().Groups, func(g quorumlock.GroupStatus) bool { return g.Snapshot == 0 })
+				for sender, dials := range dialsBefore {
+					require.LessOrEqual(t, sender.Host.Stats().Dialled-dials-len(installed), 16, "connections; up to release 0652077, a follower would close the oldest")
+				}
 				require.True(t, slices.ContainsFunc(c.Nodes, func(r *testcluster.Node) bool {
 					return r.Status().Health.Level != quorumlock.HealthOK && r != laggard
 				}))

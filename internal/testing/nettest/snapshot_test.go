@@ -87,3 +87,41 @@ func TestFollowerCatchesUpIfItsAnswersToASnapshotAreLost(t *testing.T) {
 		laggard.RequireLocks(10 * election)
 	})
 }
+
+// stopWithLaggard returns the nodes of a stopped cluster whose first follower needs snapshots of about state bytes together.
+func stopWithLaggard(t *testing.T, groups, state int) (leader *testcluster.Node, followers []*testcluster.Node) {
+	c := newProxiedCluster(t)
+	c.Each(func(r *testcluster.Node) {
+		r.Options.Groups = groups
+		probe.Tune(&r.Options, 0, 20)
+	})
+	leader, followers = c.Up().Settle().Roles()
+	followers[0].Stop()
+	fill(leader, state)
+	// A restart drops the log behind the snapshots. With the default interval no newer one replaces them.
+	c.Each((*testcluster.Node).Stop)
+	c.Each(func(r *testcluster.Node) { probe.Tune(&r.Options, 0, 0) })
+	return leader, followers
+}
+
+// In a new term, dragonboat forgets the running transfer and starts another.
+func TestReelectedLeaderSendsItsSnapshotOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const state, bandwidth = 3 << 19, 100 << 10
+		leader, followers := stopWithLaggard(t, 1, state)
+		laggard := followers[0]
+		laggard.Host.SetBandwidth(bandwidth)
+		got := bytesReceived(laggard, func() {
+			leader.Cluster.Start(leader, laggard) // only the one with the longer log can win
+			require.Eventually(t, func() bool { return strings.Contains(leader.Warnings(), "receiving a snapshot") }, 20*election, election/10)
+			term := leader.Status().Groups[0].Term
+			laggard.Host.Freeze(true)
+			time.Sleep(3 * election / 2)
+			laggard.Host.Freeze(false)
+			laggard.RequireLocks(time.Minute)
+			require.Greater(t, leader.Status().Groups[0].Term, term)
+			time.Sleep(state / bandwidth * time.Second)
+		})
+		require.Less(t, got, state*3/2, "a snapshot was sent twice")
+	})
+}
