@@ -55,32 +55,24 @@ func (r *reader) origin() Origin {
 func (w writer) restorePart(p *RestorePart) {
 	w.origin(p.Origin)
 	w.uint(uint64(p.Token))
-	w.array(len(p.Ticks))
-	for _, t := range p.Ticks {
-		w.array(3)
+	writeList(w, p.Ticks, 3, func(t JobRecord) {
 		w.string(t.Job)
 		w.int(t.Tick)
 		w.int(t.At)
-	}
-	w.array(len(p.Delays))
-	for _, delay := range p.Delays {
-		w.array(2)
+	})
+	writeList(w, p.Delays, 2, func(delay NamedDelay) {
 		w.string(delay.Name)
 		w.duration(delay.For)
-	}
+	})
 }
 
 func (r *reader) restorePart() *RestorePart {
 	p := &RestorePart{Origin: r.origin(), Token: fencing.Token(r.uint())}
-	n := r.arrayLen(MaxJobs, "ticks")
-	for i := 0; i < n && r.err == nil; i++ {
-		r.array(3, "tick")
-		p.Ticks = append(p.Ticks, JobRecord{r.name(), r.int(), r.int()})
-	}
-	n = r.arrayLen(MaxCommands, "delays")
-	for i := 0; i < n && r.err == nil; i++ {
-		r.array(2, "delay")
-		p.Delays = append(p.Delays, NamedDelay{r.name(), r.duration()})
-	}
+	p.Ticks = readList(r, MaxJobs, 3, "tick", func(*JobRecord) JobRecord {
+		return JobRecord{r.name(), r.int(), r.int()}
+	})
+	p.Delays = readList(r, MaxCommands, 2, "delay", func(*NamedDelay) NamedDelay {
+		return NamedDelay{r.name(), r.duration()}
+	})
 	return p
 }

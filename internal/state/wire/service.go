@@ -61,21 +61,15 @@ type ClaimTimeout struct {
 }
 
 func (w writer) serviceSessions(all []ServiceSession) {
-	w.array(len(all))
-	for _, s := range all {
-		w.array(4)
+	writeList(w, all, 4, func(s ServiceSession) {
 		w.uint(s.Client)
 		w.replayWindow(s.Used)
-		w.array(len(s.Lost))
-		for _, x := range s.Lost {
-			w.array(3)
+		writeList(w, s.Lost, 3, func(x LostHold) {
 			w.string(x.Name)
 			w.uint(x.RequestSeq)
 			w.uint(uint64(x.Token))
-		}
-		w.array(len(s.Timeouts))
-		for _, x := range s.Timeouts {
-			w.array(7)
+		})
+		writeList(w, s.Timeouts, 7, func(x ClaimTimeout) {
 			w.uint(x.RequestSeq)
 			w.string(x.Name)
 			w.uint(x.Renewal)
@@ -83,41 +77,32 @@ func (w writer) serviceSessions(all []ServiceSession) {
 			w.uint(x.Replica)
 			w.uint(x.Call)
 			w.bool(x.Abandoned)
-		}
-	}
+		})
+	})
 }
 
-func (r *reader) serviceSessions() (all []ServiceSession) {
-	n := r.arrayLen(maxListLen, "service sessions")
-	for i := 0; i < n && r.err == nil; i++ {
-		r.array(4, "service session")
+func (r *reader) serviceSessions() []ServiceSession {
+	return readList(r, maxListLen, 4, "service session", func(prev *ServiceSession) ServiceSession {
 		s := ServiceSession{Client: r.uint(), Used: r.replayWindow(), Lost: r.lostHolds(), Timeouts: r.claimTimeouts()}
-		if r.err == nil && i > 0 && s.Client <= all[i-1].Client {
+		if prev != nil && s.Client <= prev.Client {
 			r.fail("service session %d out of order", s.Client)
 		}
-		all = append(all, s)
-	}
-	return all
+		return s
+	})
 }
 
-func (r *reader) lostHolds() (all []LostHold) {
-	n := r.arrayLen(maxListLen, "lost holds")
-	for i := 0; i < n && r.err == nil; i++ {
-		r.array(3, "lost hold")
-		all = append(all, LostHold{Name: r.name(), RequestSeq: r.uint(), Token: fencing.Token(r.uint())})
-	}
-	return all
+func (r *reader) lostHolds() []LostHold {
+	return readList(r, maxListLen, 3, "lost hold", func(*LostHold) LostHold {
+		return LostHold{Name: r.name(), RequestSeq: r.uint(), Token: fencing.Token(r.uint())}
+	})
 }
 
-func (r *reader) claimTimeouts() (all []ClaimTimeout) {
-	n := r.arrayLen(maxListLen, "claim timeouts")
-	for i := 0; i < n && r.err == nil; i++ {
-		r.array(7, "claim timeout")
+func (r *reader) claimTimeouts() []ClaimTimeout {
+	return readList(r, maxListLen, 7, "claim timeout", func(prev *ClaimTimeout) ClaimTimeout {
 		t := ClaimTimeout{RequestSeq: r.uint(), Name: r.text(MaxName, "name"), Renewal: r.uint(), Duration: r.duration(), Replica: r.uint(), Call: r.uint(), Abandoned: r.bool()}
-		if r.err == nil && i > 0 && t.RequestSeq <= all[i-1].RequestSeq {
+		if prev != nil && t.RequestSeq <= prev.RequestSeq {
 			r.fail("timeout of claim %d out of order", t.RequestSeq)
 		}
-		all = append(all, t)
-	}
-	return all
+		return t
+	})
 }

@@ -67,15 +67,13 @@ func AppendHead(b []byte, h SnapshotHead) []byte {
 		w.uint(uint64(h.Token))
 		w.registry(h.Registry)
 		w.uint(uint64(h.Queues))
-		w.array(len(h.Jobs))
-		for _, j := range h.Jobs {
-			w.array(7) // a session ID takes three fields
+		writeList(w, h.Jobs, 7, func(j Job) { // a session ID takes three fields
 			w.string(j.Name)
 			w.int(j.Tick)
 			w.session(j.By)
 			w.uint(j.Call)
 			w.int(j.At)
-		}
+		})
 		switch {
 		case h.Level < 3:
 		case h.Origin == (Origin{}):
@@ -172,9 +170,7 @@ func (w writer) claim(c *queue.Claim) {
 	} else {
 		w.array(15)
 	}
-	w.uint(c.Session.Replica)
-	w.uint(c.Session.Epoch)
-	w.uint(c.Session.Seq)
+	w.session(c.Session)
 	w.uint(c.Seq)
 	w.uint(uint64(c.Mode))
 	w.uint(uint64(c.Token))
@@ -379,31 +375,25 @@ func (r *reader) registry(registry *sessions.Registry, version byte) {
 	}
 }
 
-func (r *reader) sessions(p *sessions.Process) (list []sessions.Session) {
-	n := r.arrayLen(maxListLen, "sessions")
-	for i := 0; i < n && r.err == nil; i++ {
-		r.array(4, "session")
+func (r *reader) sessions(p *sessions.Process) []sessions.Session {
+	return readList(r, maxListLen, 4, "session", func(*sessions.Session) sessions.Session {
 		s := sessions.Session{ID: sessions.ID{Replica: p.Replica, Epoch: p.Epoch, Seq: r.uint()}}
 		s.TTL, s.Owner, s.OpenedAt = r.ttl(), r.text(MaxOwner, "owner"), r.int()
-		list = append(list, s)
-	}
-	return list
+		return s
+	})
 }
 
-func (r *reader) jobs() (jobs []Job) {
-	n := r.arrayLen(MaxJobs, "jobs")
-	for i := 0; i < n && r.err == nil; i++ {
-		r.array(7, "job")
+func (r *reader) jobs() []Job {
+	return readList(r, MaxJobs, 7, "job", func(prev *Job) Job {
 		j := Job{Name: r.name(), Tick: r.int(), By: r.session(), Call: r.uint(), At: r.int()}
-		if r.err == nil && i > 0 && j.Name <= jobs[i-1].Name {
+		if prev != nil && j.Name <= prev.Name {
 			r.fail("job %q out of order", j.Name)
 		}
 		if r.err == nil && (j.By.Replica == 0 || j.By.Epoch == 0 || j.By.Seq != 0) {
 			r.fail("job %q was claimed by %s, which is not a process ID", j.Name, j.By)
 		}
-		jobs = append(jobs, j)
-	}
-	return jobs
+		return j
+	})
 }
 
 func (r *reader) ttl() time.Duration {
