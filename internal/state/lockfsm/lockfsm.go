@@ -421,23 +421,15 @@ func (f *FSM) grant(c *queue.Claim, at int64) {
 // granted in the meantime. Batches are applied in order, so an acquire never follows its own cancel.
 func (f *FSM) releaseOrCancel(id sessions.ID, at int64, c *wire.Command) {
 	e := Effect{Kind: NotFound, Session: id, RequestSeq: c.RequestSeq}
-	sessionIdx := f.table.sessionIndex(id)
-	if sessionIdx == 0 {
-		f.emit(e)
-		return
-	}
-	if r := f.table.findRecord(sessionIdx, c.NameHash, c.RequestSeq); r != 0 {
+	switch claim, r := f.findClaim(id, c); {
+	case r != 0:
 		if wire.IsServiceSession(id) {
 			f.stopClaimTimeout(id, c.RequestSeq)
 		}
 		e.Kind, e.Name, e.Token = Released, f.copyName(f.table.nameAt(r)), f.table.recordAt(r).token
 		f.table.removeRecord(r, c.NameHash)
 		f.emit(e)
-		return
-	}
-	claim := f.table.sessions[sessionIdx].claims[c.RequestSeq]
-	switch {
-	case claim == nil || Hash(claim.Queue().Name) != c.NameHash:
+	case claim == nil:
 		f.emit(e)
 	case c.Op == wire.Release:
 		f.release(claim, at)

@@ -104,13 +104,10 @@ func (t *table) eachHoldAndWait(id sessions.ID, f func(c *queue.Claim, name stri
 			f(&c, t.nameAt(records[0]))
 		}
 	}
-	claims := t.sessions[idx].claims
-	for _, seq := range slices.Sorted(maps.Keys(claims)) {
-		visitRecords(seq)
-		for _, c := range claims[seq].Parts() {
-			f(c, c.Queue().Name)
-		}
-	}
+	t.eachQueued(id, func(c *queue.Claim) {
+		visitRecords(c.Seq)
+		f(c, c.Queue().Name)
+	})
 	visitRecords(math.MaxUint64)
 }
 

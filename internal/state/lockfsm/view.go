@@ -105,15 +105,7 @@ func (v View) Owner(id sessions.ID) string {
 func (v View) Job(name string) *wire.Job { return v.f.jobs[name] }
 
 // Jobs yields the jobs in no particular order.
-func (v View) Jobs() iter.Seq[*wire.Job] {
-	return func(yield func(*wire.Job) bool) {
-		for _, j := range v.f.jobs {
-			if !yield(j) {
-				return
-			}
-		}
-	}
-}
+func (v View) Jobs() iter.Seq[*wire.Job] { return maps.Values(v.f.jobs) }
 
 // DiskIDs returns the disk ID, the random identifier of a data directory, that each replica ID is bound to.
 func (v View) DiskIDs() map[uint64][16]byte { return maps.Clone(v.f.diskIDs) }

@@ -125,11 +125,7 @@ func (m *Machine) capture(versionAt func(level byte) byte) (applied uint64, writ
 	head, c := m.fsm.BeginSnapshot()
 	version := versionAt(m.fsm.View().FeatureLevel())
 	return m.applied, func(w io.Writer, stop <-chan struct{}) error {
-		defer func() {
-			m.mu.Lock()
-			defer m.mu.Unlock()
-			c.Close()
-		}()
+		defer m.Update(c.Close)
 		if w == nil {
 			return nil
 		}

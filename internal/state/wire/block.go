@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"slices"
 )
 
 // A snapshot is a stream of blocks. Each block has a length, a CRC-32C and a payload, and a block of length 0 ends the
@@ -25,12 +26,10 @@ type blockWriter struct {
 }
 
 func (b *blockWriter) Write(p []byte) (int, error) {
-	for rest := p; len(rest) > 0; {
-		n := min(len(rest), maxBlock)
-		if err := b.block(rest[:n]); err != nil {
+	for part := range slices.Chunk(p, maxBlock) {
+		if err := b.block(part); err != nil {
 			return 0, err
 		}
-		rest = rest[n:]
 	}
 	return len(p), nil
 }
