@@ -108,11 +108,7 @@ func (f *FSM) resumeClient(c *wire.Command, at int64) {
 			f.table.removeFromSession(wait)
 		}
 	}
-	for _, q := range affected {
-		if f.table.has(q) { // a queue may be listed twice and already be removed
-			f.advanceQueue(q, at)
-		}
-	}
+	f.advanceQueues(affected, at)
 	f.reissueTokens(p)
 }
 

@@ -360,9 +360,13 @@ func (f *FSM) advanceQueue(q *queue.Queue, at int64) {
 		others = append(others, f.grantNext(q, at)...) // waiters behind the rejected requests
 	}
 	f.table.compactQueue(q)
-	for _, other := range append(others, queuesOfRejected...) {
-		if f.table.has(other) {
-			f.advanceQueue(other, at)
+	f.advanceQueues(append(others, queuesOfRejected...), at)
+}
+
+func (f *FSM) advanceQueues(queues []*queue.Queue, at int64) {
+	for _, q := range queues {
+		if f.table.has(q) { // a queue may be listed twice and already be removed
+			f.advanceQueue(q, at)
 		}
 	}
 }
@@ -498,11 +502,7 @@ func (f *FSM) endSessions(ended []*sessions.Session, cause Cause, note string, a
 		})...)
 		f.emit(Effect{Kind: Ended, Session: s.ID, Cause: cause, Note: note})
 	}
-	for _, q := range queues {
-		if f.table.has(q) { // a queue may be listed twice and already be removed
-			f.advanceQueue(q, at)
-		}
-	}
+	f.advanceQueues(queues, at)
 }
 
 // emitSessionLosses emits an effect for each hold and wait of a session that is about to end.
