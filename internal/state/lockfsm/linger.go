@@ -75,7 +75,7 @@ func (f *FSM) endCaching(id sessions.ID, at int64, c *wire.Command) {
 	f.token = max(f.token, claim.Token)
 	f.emit(Effect{Kind: TokenChanged, Session: id, RequestSeq: claim.Seq, Name: q.Name, Token: claim.Token})
 	if c.Extras.Idle {
-		f.removeRequest(claim, Released /* if held */, Dequeued /* if waiting */, NoCause, noAuditNote, at)
+		f.removeRequest(claim, Released, NoCause, noAuditNote, at)
 	} else {
 		f.advanceQueue(q, at)
 	}

@@ -442,7 +442,7 @@ func (f *FSM) releaseOrCancel(id sessions.ID, at int64, c *wire.Command) {
 			f.table.saveQueueBeforeChange(claim.Queue())
 			claim.State &^= queue.Lingers
 		}
-		f.removeRequest(claim, Released /* if held */, Dequeued /* if waiting */, NoCause, noAuditNote, at)
+		f.removeRequest(claim, Released, NoCause, noAuditNote, at)
 	}
 }
 
@@ -453,17 +453,17 @@ func (f *FSM) release(c *queue.Claim, at int64) {
 		f.table.removeFromSession(c) // the hold may outlive its session
 		return
 	}
-	f.removeRequest(c, Released /* if held */, Dequeued /* if waiting */, NoCause, noAuditNote, at)
+	f.removeRequest(c, Released, NoCause, noAuditNote, at)
 }
 
 // removeRequest removes a request from all its queues and grants each lock to the next waiters. For each name it emits
-// an effect: of holdKind if the request was granted, and of waitKind otherwise.
-func (f *FSM) removeRequest(c *queue.Claim, holdKind, waitKind Kind, cause Cause, note string, at int64) {
+// an effect: of holdKind if the request was granted, and Dequeued otherwise.
+func (f *FSM) removeRequest(c *queue.Claim, holdKind Kind, cause Cause, note string, at int64) {
 	f.stopClaimTimers(c)
 	queues := make([]*queue.Queue, 0, 1)
 	for _, p := range c.Parts() {
 		q := p.Queue()
-		e := Effect{Kind: waitKind, Session: p.Session, RequestSeq: p.Seq, Name: q.Name, Cause: cause, Note: note}
+		e := Effect{Kind: Dequeued, Session: p.Session, RequestSeq: p.Seq, Name: q.Name, Cause: cause, Note: note}
 		if p.Holds() {
 			e.Kind, e.Token = holdKind, p.Token
 			f.skipCachedTokens(p, cause)

@@ -132,7 +132,7 @@ func (f *FSM) fireTimer(id TimerID, at int64) {
 		f.loseHold(c, CauseMaxHold, noAuditNote, at)
 	case MinHold:
 		if c.Is(queue.Leaving) {
-			f.removeRequest(c, Released /* if held */, Dequeued /* if waiting */, NoCause, noAuditNote, at)
+			f.removeRequest(c, Released, NoCause, noAuditNote, at)
 			return
 		}
 		f.stopTimer(id)
@@ -146,7 +146,7 @@ func (f *FSM) fireTimer(id TimerID, at int64) {
 		t.queue.EndDelay(id.RequestSeq)
 		f.advanceQueue(t.queue, at)
 	case WaitTimeout:
-		f.removeRequest(c, Lost /* if held */, Dequeued /* if waiting */, CauseExpired, noAuditNote, at)
+		f.removeRequest(c, Lost, CauseExpired, noAuditNote, at)
 	case ClaimTimeout, AbandonedTimeout:
 		f.onClaimTimeout(id, at)
 	}
@@ -155,7 +155,7 @@ func (f *FSM) fireTimer(id TimerID, at int64) {
 // loseHold ends a hold that its holder did not release, and starts its lock delay.
 func (f *FSM) loseHold(c *queue.Claim, cause Cause, note string, at int64) {
 	f.startLockDelay(c)
-	f.removeRequest(c, Lost /* if held */, Dequeued /* if waiting */, cause, note, at)
+	f.removeRequest(c, Lost, cause, note, at)
 }
 
 // confirmGrant handles a holder's confirmation that it has seen the grant. It starts the MaxHold timer and sets the
