@@ -33,12 +33,7 @@ func (d diskConflict) Error() string {
 }
 
 // Bindings returns the disk ID that is bound to each replica ID. The caller must not modify the map.
-func (s *Store) Bindings() map[uint64]DiskID {
-	if bindings := s.bindings.Load(); bindings != nil {
-		return *bindings
-	}
-	return nil
-}
+func (s *Store) Bindings() map[uint64]DiskID { return *s.bindings.Load() }
 
 // Bind persists ID bindings. self is this replica's ID. It returns the addresses of the superseded replicas: those that
 // were recorded with a disk other than the one now bound. If an ID is already bound to another disk, it changes nothing
@@ -60,9 +55,6 @@ func (s *Store) bindLocked(self uint64, bindings map[uint64]DiskID) (superseded 
 		return nil, fmt.Errorf("%w: replica id %d is bound to disk ID %s in one log, and to %s in the other", ErrBindingConflict, id, before[id], theirs)
 	}
 	after := maps.Clone(before)
-	if after == nil {
-		after = make(map[uint64]DiskID)
-	}
 	maps.Copy(after, bindings)
 	if len(after) == len(before) {
 		return nil, nil
@@ -167,9 +159,6 @@ func (s *Store) mergeBindingsLocked(self uint64, h *hello) (superseded map[uint6
 			continue
 		}
 		d := diskConflict{entry.replica, known, h.Replica, entry.diskID}
-		if s.conflicts == nil {
-			s.conflicts = make(map[uint64]diskConflict)
-		}
 		s.conflicts[entry.replica] = d
 		conflicts = append(conflicts, d)
 	}

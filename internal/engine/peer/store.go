@@ -83,8 +83,10 @@ func CreateStore(path string) (*Store, error) {
 }
 
 func newStore(path string) *Store {
-	return &Store{path: path, records: make(map[uint64]peerState), removed: make(map[uint64]bool), changed: make(chan struct{}),
-		bootHistories: make(map[uint64]BootHistory)}
+	s := &Store{path: path, records: make(map[uint64]peerState), removed: make(map[uint64]bool), changed: make(chan struct{}),
+		bootHistories: make(map[uint64]BootHistory), conflicts: make(map[uint64]diskConflict)}
+	s.bindings.Store(&map[uint64]DiskID{})
+	return s
 }
 
 // OpenStore loads the Store at path. A missing file is an error, because an empty Store would accept any disk under any
