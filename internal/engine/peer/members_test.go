@@ -243,7 +243,7 @@ func TestGreetingLengths(t *testing.T) {
 	h := hello{Identity: Identity{Cluster: "c", Replica: 1, DiskID: DiskID{1}, Address: "a:1"}, to: 2}
 	store, err := CreateStore(filepath.Join(t.TempDir(), "peers.json"))
 	require.NoError(t, err)
-	require.NoError(t, store.update(func(records map[uint64]peerState, removed map[uint64]bool) {
+	require.NoError(t, store.updateLocked(func(records map[uint64]peerState, removed map[uint64]bool) {
 		for id := uint64(2); len(records) < maxPeers; id++ {
 			records[id] = peerState{diskID: DiskID{1}, advertisement: advertisement{address: fmt.Sprintf("%0250d:1", id), zone: fmt.Sprintf("%064d", id)}}
 		}
@@ -285,7 +285,7 @@ func TestGreetingLengths(t *testing.T) {
 func TestBookIsFull(t *testing.T) {
 	store, err := CreateStore(filepath.Join(t.TempDir(), "peers.json"))
 	require.NoError(t, err)
-	require.NoError(t, store.update(func(records map[uint64]peerState, _ map[uint64]bool) {
+	require.NoError(t, store.updateLocked(func(records map[uint64]peerState, _ map[uint64]bool) {
 		for id := range uint64(maxPeers) {
 			records[id+2] = peerState{diskID: DiskID{1}, epoch: 1}
 		}

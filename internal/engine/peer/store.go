@@ -216,25 +216,26 @@ func (s *Store) OverrideAddress(replica uint64, address string, at time.Time) er
 }
 
 func (s *Store) setAddress(replica uint64, address string, at time.Time, override bool) error {
-	full := false
-	err := s.update(func(records map[uint64]peerState, removed map[uint64]bool) {
-		r, known := records[replica]
-		full = !known && !removed[replica] && len(records) >= maxPeers
-		if full || removed[replica] || r.advertisement.epoch > 0 && !override || r.address == address {
-			return
-		}
-		r.advertisement.addressVersion, r.advertisement.address = max(at.UnixMilli(), r.addressVersion+1), address
-		records[replica] = r
-	})
-	if full {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r, known := s.records[replica]
+	switch {
+	case s.removed[replica]:
+		return nil
+	case !known && len(s.records) >= maxPeers:
 		return ErrFull
+	case r.advertisement.epoch > 0 && !override, r.address == address:
+		return nil
 	}
-	return err
+	r.addressVersion, r.address = max(at.UnixMilli(), r.addressVersion+1), address
+	return s.updateLocked(func(records map[uint64]peerState, _ map[uint64]bool) { records[replica] = r })
 }
 
 // Remove records that replicas were removed from the cluster. Their IDs are rejected from then on.
 func (s *Store) Remove(replicas ...uint64) error {
-	return s.update(func(records map[uint64]peerState, removed map[uint64]bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.updateLocked(func(records map[uint64]peerState, removed map[uint64]bool) {
 		for _, id := range replicas {
 			removed[id] = true
 			delete(records, id)
@@ -243,13 +244,7 @@ func (s *Store) Remove(replicas ...uint64) error {
 	})
 }
 
-// update applies change to a copy of the state, and persists the copy before it takes effect.
-func (s *Store) update(change func(records map[uint64]peerState, removed map[uint64]bool)) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.updateLocked(change)
-}
-
+// updateLocked applies change to a copy of the state, and persists the copy before it takes effect.
 func (s *Store) updateLocked(change func(records map[uint64]peerState, removed map[uint64]bool)) error {
 	records, removed := maps.Clone(s.records), maps.Clone(s.removed)
 	change(records, removed)
