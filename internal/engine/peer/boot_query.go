@@ -134,8 +134,5 @@ func (t *Transport) handleBootQuery(conn net.Conn, request []byte) error {
 	if len(self.History.Boots) > 0 {
 		b = self.History.append(b)
 	}
-	if err := writeFrame(conn, kindBootResponse, b, new([]byte)); err != nil {
-		return err
-	}
-	return errBootQueryAnswered
+	return cmp.Or(writeFrame(conn, kindBootResponse, b, new([]byte)), errBootQueryAnswered)
 }

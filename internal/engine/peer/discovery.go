@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/hex"
@@ -148,10 +149,7 @@ func (t *Transport) handleQuery(conn net.Conn, request []byte) error {
 	if err == nil {
 		err = writeFrame(conn, kindQueryResponse, response, new([]byte))
 	}
-	if err != nil {
-		return err
-	}
-	return errQueryAnswered
+	return cmp.Or(err, errQueryAnswered)
 }
 
 // namesReplica reports whether a certificate has a URI that names a replica ID in cluster.

@@ -47,18 +47,13 @@ func (t *Transport) ProbeFunc(ctx context.Context, addresses map[uint64]string,
 			conn, err := t.Dial(ctx, id, addr)
 			mu.Lock()
 			defer mu.Unlock()
-			var (
-				r     *Rejection
-				other *wrongReplicaError
-			)
-			switch {
-			case err == nil:
+			if err == nil {
 				conn.Close()
 				accepted = append(accepted, id)
 				onAccepted(len(accepted))
-			case errors.As(err, &r):
+			} else if r, ok := errors.AsType[*Rejection](err); ok {
 				rejections = append(rejections, r)
-			case errors.As(err, &other): // TLS detects the wrong replica before it can send a rejection
+			} else if other, ok := errors.AsType[*wrongReplicaError](err); ok { // TLS detects the wrong replica before it can send a rejection
 				rejections = append(rejections, &Rejection{Code: CodeWrongReplica, By: other.replica, Text: other.Error()})
 			}
 		})
@@ -112,13 +107,7 @@ func (t *Transport) announceOnce(missing []uint64, addressBook Route) {
 func (t *Transport) notAcceptedBy(replicas []uint64) []uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	var missing []uint64
-	for _, id := range replicas {
-		if id != t.cfg.Self.Replica && !t.acceptedBy[id] {
-			missing = append(missing, id)
-		}
-	}
-	return missing
+	return slices.DeleteFunc(slices.Clone(replicas), func(id uint64) bool { return id == t.cfg.Self.Replica || t.acceptedBy[id] })
 }
 
 // PeerEpochs returns the latest epoch of every peer whose handshake this replica accepted, in either

@@ -205,16 +205,12 @@ func certNames(leaf *x509.Certificate) string {
 // classifyTLSError wraps handshake failures that need an operator's attention in errTLSAuth, to distinguish them from
 // dropped connections.
 func classifyTLSError(err error) error {
-	var (
-		header tls.RecordHeaderError
-		other  net.Error
-	)
 	switch {
-	case errors.As(err, &header):
+	case errors.As(err, new(tls.RecordHeaderError)):
 		return fmt.Errorf("%w: %w", errPeerLacksTLS, err)
 	case errors.Is(wrapRemoteAlert(err), errTLSAuth):
 		return wrapRemoteAlert(err)
-	case errors.As(err, &other), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, context.Canceled):
+	case errors.As(err, new(net.Error)), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, context.Canceled):
 		return fmt.Errorf("%w: %w", errPeerMayLackTLS, err)
 	}
 	return fmt.Errorf("%w: %w", errTLSAuth, err)

@@ -125,9 +125,7 @@ type Transport struct {
 
 // New returns a Transport that accepts connections on cfg.Listener. It takes ownership of the listener.
 func New(cfg Config) *Transport {
-	if cfg.Schedule == nil {
-		cfg.Schedule = new(raft.Schedule)
-	}
+	cfg.Schedule = cmp.Or(cfg.Schedule, new(raft.Schedule))
 	t := &Transport{
 		cfg:          cfg,
 		opened:       make(chan struct{}),
