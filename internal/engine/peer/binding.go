@@ -191,7 +191,7 @@ func (h *hello) appendBindings(b []byte) []byte {
 func (h *hello) decodeBindings(r *reader) {
 	n := int(r.uint16())
 	for ; n > 0 && !r.failed; n-- {
-		h.addBinding(r.uint64(), DiskID(r.bytes(len(DiskID{}))))
+		h.addBinding(r.uint64(), r.diskID())
 	}
 }
 

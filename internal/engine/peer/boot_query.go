@@ -106,7 +106,7 @@ func (t *Transport) queryBootOn(ctx context.Context, raw net.Conn, replica uint6
 		return responder, err
 	}
 	r := reader{b: payload}
-	responder = Identity{Replica: replica, DiskID: DiskID(r.bytes(len(DiskID{}))), Epoch: r.uint64(), Incarnation: r.uint64()}
+	responder = Identity{Replica: replica, DiskID: r.diskID(), Epoch: r.uint64(), Incarnation: r.uint64()}
 	if len(r.b) > 0 {
 		responder.History = r.bootHistoryEndingWith(responder.boot())
 	}

@@ -313,7 +313,7 @@ func decodeHello(b []byte) (h hello, version uint16, err error) {
 	}
 	h.Cluster = r.string(maxClusterNameLen)
 	h.Replica = r.uint64()
-	copy(h.DiskID[:], r.bytes(16))
+	h.DiskID = r.diskID()
 	h.MembersHash = r.uint64()
 	h.Epoch = r.uint64()
 	h.Incarnation = r.uint64()
@@ -324,10 +324,7 @@ func decodeHello(b []byte) (h hello, version uint16, err error) {
 		return hello{}, version, errMalformedHello
 	}
 	for range n {
-		var entry peerDisk
-		entry.replica = r.uint64()
-		copy(entry.diskID[:], r.bytes(16))
-		h.peerDisks = append(h.peerDisks, entry)
+		h.peerDisks = append(h.peerDisks, peerDisk{replica: r.uint64(), diskID: r.diskID()})
 	}
 	if len(r.b) > 0 { // releases with a single group omit this field
 		h.Groups = int(r.uint16())
@@ -377,12 +374,11 @@ func (r *Rejection) encode() []byte {
 
 func decodeRejection(b []byte) (*Rejection, error) {
 	r := reader{b: b}
-	code := r.bytes(1)
-	rejection := &Rejection{By: r.uint64(), Text: r.string(maxRejectionTextLen)}
+	rejection := &Rejection{Code: Code(r.bytes(1)[0]), By: r.uint64(), Text: r.string(maxRejectionTextLen)}
 	if len(r.b) > 0 {
 		rejection.Bootstrapped, rejection.Members = r.initialMembers()
 	}
-	if len(r.b) >= 8 && Code(code[0]).needsNewID() {
+	if len(r.b) >= 8 && rejection.Code.needsNewID() {
 		rejection.NextID = r.uint64()
 	}
 	if len(r.b) > 0 {
@@ -391,7 +387,6 @@ func decodeRejection(b []byte) (*Rejection, error) {
 	if r.failed {
 		return nil, errMalformedHello
 	}
-	rejection.Code = Code(code[0])
 	return rejection, nil
 }
 
@@ -425,6 +420,7 @@ func (r *reader) bytes(n int) []byte {
 
 func (r *reader) uint16() uint16 { return binary.BigEndian.Uint16(r.bytes(2)) }
 func (r *reader) uint64() uint64 { return binary.BigEndian.Uint64(r.bytes(8)) }
+func (r *reader) diskID() DiskID { return DiskID(r.bytes(len(DiskID{}))) }
 
 // initialMembers decodes what appendInitialMembers wrote.
 func (r *reader) initialMembers() (bootstrapped bool, members []uint64) {
