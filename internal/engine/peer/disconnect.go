@@ -86,13 +86,6 @@ func (t *Transport) checkOwnBinding(h *hello) error {
 	return rejection
 }
 
-// evictAsync runs Evict in the background, for peers whose IDs a hello has shown to be bound to other disks.
-func (t *Transport) evictAsync(addresses map[uint64]string) {
-	if len(addresses) > 0 {
-		t.spawn(func() { t.Evict(addresses) })
-	}
-}
-
 // logConflicts warns of replica IDs that were seen with two disks. The log key "here" holds the disk ID that this
 // replica has recorded, and "there" the one that the peer reported.
 func (t *Transport) logConflicts(conflicts []diskConflict) {

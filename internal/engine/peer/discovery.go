@@ -160,12 +160,6 @@ func namesReplica(leaf *x509.Certificate, cluster string) bool {
 	})
 }
 
-// rejectWithoutReplicaID returns the rejection with which a process that has no replica ID yet responds to every hello.
-func (t *Transport) rejectWithoutReplicaID(h *hello) error {
-	t.reportMemberExpected(h)
-	return &Rejection{Code: CodeEmptyDirectory, Text: "its directory is empty"}
-}
-
 // reportMemberExpected calls Config.OnMemberExpected if h is from a bootstrapped replica, which shows that a running
 // cluster expects a member at this address.
 func (t *Transport) reportMemberExpected(h *hello) {

@@ -77,7 +77,8 @@ func (t *Transport) checkHello(conn net.Conn, payload []byte, outbound *Conn, ad
 	case h.Cluster != self.Cluster:
 		return h, t.rejectForeign(&h)
 	case self.Replica == 0: // this process has an empty data directory
-		return h, t.rejectWithoutReplicaID(&h)
+		t.reportMemberExpected(&h)
+		return h, &Rejection{Code: CodeEmptyDirectory, Text: "its directory is empty"}
 	}
 	switch t.classifySender(&h, addr); { // sets h.clusterRelation
 	case h.clusterRelation == otherCluster:
@@ -115,7 +116,9 @@ func (t *Transport) checkHello(conn net.Conn, payload []byte, outbound *Conn, ad
 func (t *Transport) admit(h *hello, outbound *Conn) error {
 	self := &t.cfg.Self
 	mustDisconnect, superseded, diskConflicts, err := t.cfg.Store.admit(self.Replica, h)
-	t.evictAsync(superseded) // peers whose replica ID the Raft log assigns to another disk: disconnect them and tell them why
+	if len(superseded) > 0 { // peers whose replica ID the Raft log assigns to another disk: disconnect them and tell them why
+		t.spawn(func() { t.Evict(superseded) })
+	}
 	if err != nil {
 		// An error other than a rejection is a local disk failure, which the peer cannot fix.
 		if !errors.As(err, new(*Rejection)) && t.failures.shouldLog(fmt.Sprint("record of ", h.Replica)) {

@@ -29,11 +29,6 @@ func (t *Transport) Share() net.Listener {
 	return l
 }
 
-func isShared(l net.Listener) bool {
-	_, ok := l.(*sharedListener)
-	return ok
-}
-
 // offer passes a connection to Accept. It returns false if l is nil or closed.
 func (l *sharedListener) offer(raw net.Conn, first firstFrame) bool {
 	if l == nil {

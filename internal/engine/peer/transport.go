@@ -150,7 +150,7 @@ func New(cfg Config) *Transport {
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.workers.Go(t.acceptLoop)
-	if cfg.TLS != nil && !isShared(cfg.Listener) { // the owner of a shared listener reloads the files
+	if _, isShared := cfg.Listener.(*sharedListener); cfg.TLS != nil && !isShared { // the owner of a shared listener reloads the files
 		t.workers.Go(func() { cfg.TLS.watch(t.ctx.Done(), cfg.Logger) })
 	}
 	return t
@@ -279,7 +279,9 @@ func (t *Transport) endHandshake(raw net.Conn, err error) {
 		t.logFailedHandshake(raw.RemoteAddr(), err)
 		drainBeforeClose(raw)
 	}
-	t.removeHandshaking(raw)
+	t.mu.Lock()
+	t.handshaking = slices.DeleteFunc(t.handshaking, func(c net.Conn) bool { return c == raw })
+	t.mu.Unlock()
 	<-t.handshakeSem
 }
 
@@ -396,13 +398,6 @@ func (t *Transport) payloadLimit(kind Kind) int {
 		return maxHandshakeFrame
 	}
 	return cmp.Or(t.cfg.PayloadLimits[kind], MaxPayload)
-}
-
-// removeHandshaking removes conn from the pending handshakes.
-func (t *Transport) removeHandshaking(conn net.Conn) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.handshaking = slices.DeleteFunc(t.handshaking, func(c net.Conn) bool { return c == conn })
 }
 
 // addInbound registers conn as an inbound connection from the sender of h. It returns false if the Transport is closed.
