@@ -35,7 +35,7 @@ func (in *Instance) listen(address string) error {
 	return nil
 }
 
-// serveAt replaces the transport with one that accepts from listener.
+// serveAt replaces the transport with one that accepts from listener, or only dials if that is nil.
 func (in *Instance) serveAt(listener net.Listener) {
 	engine := in.cfg.Engine
 	t := peer.New(peer.Config{

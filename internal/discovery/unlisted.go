@@ -1,10 +1,5 @@
 package discovery
 
-import (
-	"context"
-	"net"
-)
-
 // askForLaterAnswer lets a new instance hear of a shared answer while a cached one lacks it. Nobody can call it yet, since
 // it takes the address to listen at from its list.
 func (in *Instance) askForLaterAnswer() {
@@ -16,8 +11,7 @@ func (in *Instance) askForLaterAnswer() {
 		return
 	}
 	if in.transport.Load() == nil {
-		ctx, cancel := context.WithCancel(context.Background())
-		in.serveAt(idleListener{ctx.Done(), cancel})
+		in.serveAt(nil)
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -28,21 +22,3 @@ func (in *Instance) askForLaterAnswer() {
 		}
 	}
 }
-
-// An idleListener gets no connections. It serves a transport that only dials.
-type idleListener struct {
-	closed <-chan struct{}
-	close  func()
-}
-
-func (l idleListener) Accept() (net.Conn, error) {
-	<-l.closed
-	return nil, net.ErrClosed
-}
-
-func (l idleListener) Close() error {
-	l.close()
-	return nil
-}
-
-func (idleListener) Addr() net.Addr { return new(net.TCPAddr) }

@@ -37,9 +37,9 @@ var ErrClosed = errors.New("peer: closed")
 
 // Config configures a Transport.
 type Config struct {
-	Self     Identity // with an empty data directory, set only Cluster, Address and ElectionTimeout
-	Store    *Store   // durable record of the peers; nil with an empty data directory, in which case every hello (handshake message) is rejected
-	Listener net.Listener
+	Self     Identity     // with an empty data directory, set only Cluster, Address and ElectionTimeout
+	Store    *Store       // durable record of the peers; nil with an empty data directory, in which case every hello (handshake message) is rejected
+	Listener net.Listener // nil if the Transport only dials, and Share is not called
 	Network  Network
 
 	// Receive handles a message. Calls are sequential for each connection, and an error closes that connection. It must
@@ -149,7 +149,9 @@ func New(cfg Config) *Transport {
 		t.cfg.OnRejected = func(*Rejection) {}
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
-	t.workers.Go(t.acceptLoop)
+	if t.cfg.Listener != nil {
+		t.workers.Go(t.acceptLoop)
+	}
 	if _, isShared := cfg.Listener.(*sharedListener); cfg.TLS != nil && !isShared { // the owner of a shared listener reloads the files
 		t.workers.Go(func() { cfg.TLS.watch(t.ctx.Done(), cfg.Logger) })
 	}
@@ -173,7 +175,9 @@ func (t *Transport) Close() error {
 	if !t.closed {
 		t.closed = true
 		t.cancel()
-		_ = t.cfg.Listener.Close()
+		if t.cfg.Listener != nil {
+			_ = t.cfg.Listener.Close()
+		}
 		for _, c := range t.handshaking {
 			_ = c.Close()
 		}
