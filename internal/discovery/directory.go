@@ -146,18 +146,8 @@ func (d *directory) use(ctx context.Context, f func(path string) error) error {
 	})
 }
 
-// A useFunc is useEmpty or useExisting.
+// A useFunc is useEmpty, or a result of useRecorded.
 type useFunc func(ctx context.Context, f func(path string) error) error
-
-// useExisting is like use, but fails if the directory was lost.
-func (d *directory) useExisting(ctx context.Context, f func(path string) error) error {
-	return d.exclusively(ctx, func() error {
-		if err := d.checkReplica(); err != nil {
-			return err
-		}
-		return f(d.replicaPath())
-	})
-}
 
 // useEmpty calls f with the path of an empty subdirectory for a new replica, once nothing else uses that.
 func (d *directory) useEmpty(ctx context.Context, f func(path string) error) error {

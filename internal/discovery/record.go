@@ -73,10 +73,14 @@ func readRecord(dir string, o owner) *record {
 	return r
 }
 
-// useRecorded is like useExisting, but also fails if the replica was replaced after its record was read.
+// useRecorded is like use, but fails if the directory was lost, or the replica replaced after its record was read.
 func (d *directory) useRecorded(r *replicaRecord) useFunc {
 	return func(ctx context.Context, f func(path string) error) error {
-		return d.useExisting(ctx, func(path string) error {
+		return d.exclusively(ctx, func() error {
+			if err := d.checkReplica(); err != nil {
+				return err
+			}
+			path := d.replicaPath()
 			if manifestVersion(path) != r.Manifest {
 				return removedError(path)
 			}
