@@ -187,15 +187,10 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 // hasUnlistedCandidateLocked reports whether an available instance lists this one, but no answer has named it yet. Behind
 // a cache, even an answer that was requested after its report can lack it.
 func (in *Instance) hasUnlistedCandidateLocked() bool {
-	for address, c := range in.contacts {
-		if !c.listsUs || in.list.wasNamed(address) {
-			continue
-		}
-		if r := in.reportFromLocked(address); r != nil && r.Available && (r.Cluster == nil || r.follows(in.following.cluster)) {
-			return true
-		}
-	}
-	return false
+	return in.findReportLocked(func(r *report) bool {
+		isUnlisted := in.contacts[r.Address].listsUs && !in.list.wasNamed(r.Address)
+		return isUnlisted && r.Available && (r.Cluster == nil || r.follows(in.following.cluster))
+	}) != nil
 }
 
 // describeInstanceLocked describes the instance at address by its latest report, however old that is.
