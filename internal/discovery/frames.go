@@ -25,7 +25,7 @@ func send(s *peer.Stream, v any) error {
 
 // receive reads a request, and limits the frames that follow it.
 func receive(s *peer.Stream) (message, error) {
-	request, err := receiveMessage(s, maxMessageBytes)
+	request, err := receiveJSON[message](s, maxMessageBytes)
 	if request.Link != nil {
 		s.SetReceiveLimit(maxClientFrameBytes)
 	}
@@ -35,12 +35,12 @@ func receive(s *peer.Stream) (message, error) {
 // receiveResponse reads the response to request.
 func receiveResponse(s *peer.Stream, request message) (message, error) {
 	if request.Proposal != nil { // a carryover grows with the number of locks and jobs
-		return receiveMessage(s, peer.MaxPayload)
+		return receiveJSON[message](s, peer.MaxPayload)
 	}
-	return receiveMessage(s, maxMessageBytes)
+	return receiveJSON[message](s, maxMessageBytes)
 }
 
-func receiveMessage(s *peer.Stream, limit int) (m message, err error) {
+func receiveJSON[T any](s *peer.Stream, limit int) (m T, err error) {
 	s.SetReceiveLimit(limit)
 	frame, err := s.Receive()
 	if err == nil {

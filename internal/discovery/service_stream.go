@@ -36,14 +36,6 @@ type serviceFrame struct {
 	Refused bool            `json:"refused,omitempty"` // see ErrNotServing
 }
 
-func receiveServiceFrame(s *peer.Stream) (f serviceFrame, err error) {
-	frame, err := s.Receive()
-	if err == nil {
-		err = json.Unmarshal(frame, &f)
-	}
-	return f, err
-}
-
 // A serviceStream carries concurrent calls to one voter. It needs no timeout, since it closes when the voter falls silent.
 type serviceStream struct {
 	*peer.Stream
@@ -68,7 +60,6 @@ func (in *Instance) openServiceStream(ctx context.Context, address, clusterID st
 		}
 		return nil, ErrNotServing
 	}
-	s.SetReceiveLimit(peer.MaxPayload) // a response grows with the number of lost holds
 	return &serviceStream{Stream: s, address: address, closed: make(chan struct{}), pending: make(map[uint64]chan serviceFrame)}, nil
 }
 
@@ -78,7 +69,7 @@ func (s *serviceStream) readResponses(ctx context.Context) error {
 	defer s.Close()
 	defer context.AfterFunc(ctx, s.Close)()
 	for {
-		f, err := receiveServiceFrame(s.Stream)
+		f, err := receiveJSON[serviceFrame](s.Stream, peer.MaxPayload) // a response grows with the number of lost holds
 		if err != nil {
 			return err
 		}
@@ -155,7 +146,7 @@ func (in *Instance) serveServiceStream(clusterID string, s *peer.Stream) {
 	context.AfterFunc(ctx, s.Close)
 	var cancels sync.Map // by ID
 	for {
-		f, err := receiveServiceFrame(s)
+		f, err := receiveJSON[serviceFrame](s, maxMessageBytes)
 		if err != nil {
 			return
 		}

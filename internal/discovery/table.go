@@ -85,7 +85,7 @@ func (in *Instance) leaderRows(ctx context.Context) (rows []Row) {
 	defer s.Close()
 	defer context.AfterFunc(ctx, s.Close)()
 	_ = send(s, message{Table: true}) // after a failure here or below, there are no rows
-	response, _ := receiveMessage(s, maxMessageBytes)
+	response, _ := receiveJSON[message](s, maxMessageBytes)
 	return response.Rows
 }
 
