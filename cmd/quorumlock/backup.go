@@ -51,10 +51,7 @@ func (t *tool) backup() func(context.Context, []string) error {
 		if err != nil {
 			return err
 		}
-		if t.json {
-			return t.printJSON(backupJSON(info))
-		}
-		return t.printBackupInfo(info)
+		return t.printResult(backupJSON(info), formatBackupInfo(info))
 	}
 }
 

@@ -65,14 +65,10 @@ func (t *tool) addAdminFlags() func(context.Context, adminAction, []string) erro
 			return err
 		}
 		result, err := t.performAction(ctx, a, fields)
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
-		case t.json:
-			return t.printJSON(result)
 		}
-		_, err = fmt.Fprintf(t.out, "done: %s: %s\n", api.Printable(truncate(result.Done)), a.doneMessage)
-		return err
+		return t.printResult(result, fmt.Sprintf("done: %s: %s\n", api.Printable(truncate(result.Done)), a.doneMessage))
 	}
 }
 
@@ -212,14 +208,12 @@ func (t *tool) showMembers(ctx context.Context) error {
 	if err := t.readMembers(ctx, &c); err != nil {
 		return err
 	}
-	if t.json {
-		return t.printJSON(c.Members)
-	}
-	return firstError(t.printMembers("" /* separator */, c, 9 /* nameColumn: scripts count the released columns */), func() error { return t.warn("" /* prefix */, c.Warnings) })
+	table := formatMembers(c, 9 /* nameColumn: scripts count the released columns */)
+	return t.printResult(c.Members, table+formatWarnings("" /* prefix */, c.Warnings))
 }
 
-// printMembers prints the table of instances, or else that of the replicas.
-func (t *tool) printMembers(separator string, c api.Cluster, nameColumn int) error {
+// formatMembers returns the table of instances, or else that of the replicas.
+func formatMembers(c api.Cluster, nameColumn int) string {
 	head, members := strings.Fields("REPLICA ADDRESS ZONE ROLE LEVEL SESSIONS HOLDS WAITS CLIENTS ERROR"), c.Members
 	if len(c.Instances) > 0 {
 		head, members = slices.Insert(head, nameColumn, "INSTANCE"), c.Instances
@@ -238,7 +232,7 @@ func (t *tool) printMembers(separator string, c api.Cluster, nameColumn int) err
 			formatCount(m.Sessions), formatCount(m.Holds), formatCount(m.Waits), formatCount(m.Clients), formatTrouble(m)}
 		rows = append(rows, formatCells(slices.Insert(cells, nameColumn, name...)...))
 	}
-	return t.printTable(separator+strings.Join(head, "\t"), rows...)
+	return formatTable(strings.Join(head, "\t"), rows...)
 }
 
 // formatTrouble returns a member's error with its age, since a failed connection is remembered for a while.

@@ -24,38 +24,31 @@ func (t *tool) inspect() func(context.Context, []string) error {
 		if err != nil {
 			return err
 		}
-		if t.json {
-			return t.printJSON(directoryJSON(info))
-		}
-		return t.printDirectoryInfo(info)
+		return t.printResult(directoryJSON(info), formatDirectoryInfo(info))
 	}
 }
 
-func (t *tool) printDirectoryInfo(info quorumlock.DirectoryInfo) error {
+func formatDirectoryInfo(info quorumlock.DirectoryInfo) string {
 	how := "initial member"
 	if info.Joined {
 		how = "joined later"
 	}
-	if err := t.printTable(formatCells("DIRECTORY", info.Path),
+	text := formatTable(formatCells("DIRECTORY", info.Path),
 		formatCells("cluster", info.Cluster),
 		formatCells("replica", info.Replica, how),
 		formatCells("host", info.Hostname),
 		formatCells("epoch", info.Epoch), // the incarnation number of the replica's process
-	); err != nil {
-		return err
-	}
+	)
 	var rows []string
 	for _, id := range slices.Sorted(maps.Keys(mergeMaps(info.InitialMembers, info.Peers))) {
 		rows = append(rows, formatCells(id, info.InitialMembers[id], info.Peers[id]))
 	}
-	if err := t.printTable("\nREPLICA\tINITIAL ADDRESS\tLAST KNOWN ADDRESS", rows...); err != nil {
-		return err
-	}
+	text += "\n" + formatTable("REPLICA\tINITIAL ADDRESS\tLAST KNOWN ADDRESS", rows...)
 	rows = nil
 	for i, g := range info.Groups {
 		rows = append(rows, formatCells(i, g.Term, g.Vote, g.First, g.Last, g.Committed, g.Snapshot, g.SnapshotFile))
 	}
-	return t.printTable("\nGROUP\tTERM\tVOTE\tFIRST ENTRY\tLAST\tCOMMITTED\tSNAPSHOT\tFILE", rows...)
+	return text + "\n" + formatTable("GROUP\tTERM\tVOTE\tFIRST ENTRY\tLAST\tCOMMITTED\tSNAPSHOT\tFILE", rows...)
 }
 
 // A build identifies the version of this program, its Go toolchain and its platform.
@@ -75,11 +68,7 @@ func (t *tool) version() func(context.Context, []string) error {
 		if info, ok := debug.ReadBuildInfo(); ok {
 			b.Version = info.Main.Version
 		}
-		if t.json {
-			return t.printJSON(b)
-		}
-		_, err := fmt.Fprintln(t.out, "quorumlock", b.Version, b.Go, b.Platform)
-		return err
+		return t.printResult(b, fmt.Sprintln("quorumlock", b.Version, b.Go, b.Platform))
 	}
 }
 
@@ -112,32 +101,23 @@ func (t *tool) explainRestore() func(context.Context, []string) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		if t.json {
-			return t.printJSON(backupJSON(info))
-		}
-		if err := t.printBackupInfo(info); err != nil {
-			return err
-		}
-		_, err = fmt.Fprintf(t.out, `
+		return t.printResult(backupJSON(info), formatBackupInfo(info)+`
 The backup is valid. To restore it, stop every process of the old cluster. Then start each replica with
 these Options: an empty directory in Dir; all replicas listed in Peers or in Members; a new Cluster name; and
 Options.Restore set to the path of a copy of this file (the replicas compare checksums). See docs/OPERATIONS.md.
 `)
-		return err
 	}
 }
 
-// printBackupInfo prints a summary of a backup.
-func (t *tool) printBackupInfo(info quorumlock.BackupInfo) error {
-	if err := t.printTable(formatCells("CLUSTER", info.Cluster),
+// formatBackupInfo returns a summary of a backup.
+func formatBackupInfo(info quorumlock.BackupInfo) string {
+	text := formatTable(formatCells("CLUSTER", info.Cluster),
 		formatCells("written", info.At.Format("2006-01-02 15:04:05 MST")),
 		formatCells("level", info.Level), // feature level (format version)
-		formatCells("checksum", info.Sum)); err != nil {
-		return err
-	}
+		formatCells("checksum", info.Sum))
 	var rows []string
 	for i, g := range info.Groups {
 		rows = append(rows, formatCells(i, g.Term, g.Index, g.Token, g.Locks, g.Sessions, g.Jobs))
 	}
-	return t.printTable("\nGROUP\tTERM\tINDEX\tTOKEN\tLOCKS\tSESSIONS\tJOBS", rows...)
+	return text + "\n" + formatTable("GROUP\tTERM\tINDEX\tTOKEN\tLOCKS\tSESSIONS\tJOBS", rows...)
 }

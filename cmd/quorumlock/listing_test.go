@@ -91,7 +91,7 @@ func TestLongListAsJSON(t *testing.T) {
 	var all []api.Lock
 	require.NoError(t, json.Unmarshal(out.Bytes(), &all))
 	require.Len(t, all, 2000)
-	require.NoError(t, (&tool{out: &whole}).printJSON(all))
+	require.NoError(t, (&tool{out: &whole, json: true}).printResult(all, ""))
 	require.Equal(t, whole.String(), out.String())
 
 	out.Reset()

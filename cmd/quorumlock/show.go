@@ -155,9 +155,6 @@ func (t *tool) lock() func(context.Context, []string) error {
 		if err := t.dashboardAPI.get(ctx, "lock.json", url.Values{"name": {name}}, &l); err != nil {
 			return err
 		}
-		if t.json {
-			return t.printJSON(l)
-		}
 		state, holds, waits := "is "+lockState(l), "holds", "waits"
 		if l.Stale {
 			state, holds, waits = lockState(l), "held", "waited"
@@ -173,11 +170,12 @@ func (t *tool) lock() func(context.Context, []string) error {
 		if l.Tier == "fast" {
 			tier = ", in the fast tier (not replicated)"
 		}
-		fmt.Fprintf(t.out, "%s %s, %d waiting%s\n", shellQuote(l.Name), state, l.WaiterCount, tier)
-		if len(rows) == 0 {
+		text := fmt.Sprintf("%s %s, %d waiting%s\n", shellQuote(l.Name), state, l.WaiterCount, tier)
+		if len(rows) == 0 && !t.json {
+			fmt.Fprint(t.out, text)
 			return nil
 		}
-		return t.printTable("\tOWNER\tSESSION\tPROCESS\tMODE\tTOKEN\tAGE", rows...)
+		return t.printResult(l, text+formatTable("\tOWNER\tSESSION\tPROCESS\tMODE\tTOKEN\tAGE", rows...))
 	}
 }
 
@@ -229,18 +227,14 @@ func (t *tool) busiest() func(context.Context, []string) error {
 		} else if errs != nil {
 			return errs
 		}
-		if t.json {
-			return t.printJSON(all)
-		}
 		slices.SortStableFunc(names, func(a, b name) int { return cmp.Compare(b.Calls, a.Calls) })
 		var rows []string
 		for _, n := range names {
 			rows = append(rows, formatCells(shellQuote(n.Name), n.Calls, n.replica))
 		}
 		if len(rows) == 0 {
-			_, err := fmt.Fprintln(t.out, "No requests have been counted yet.")
-			return err
+			return t.printResult(all, "No requests have been counted yet.\n")
 		}
-		return t.printTable("NAME\tREQUESTS\tREPLICA", rows...)
+		return t.printResult(all, formatTable("NAME\tREQUESTS\tREPLICA", rows...))
 	}
 }

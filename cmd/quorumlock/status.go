@@ -40,11 +40,7 @@ func (t *tool) status() func(context.Context, []string) error {
 		}
 		wg.Wait()
 		fillOtherClusters(all)
-		show := func() error { return t.showStatus(all) }
-		if t.json {
-			show = func() error { return t.printJSON(all) }
-		}
-		return firstError(show(), func() error { return cmp.Or(checkSingleCluster(all), healthError(all)) })
+		return cmp.Or(t.printResult(all, formatStatus(all)), checkSingleCluster(all), healthError(all))
 	}
 }
 
@@ -74,7 +70,7 @@ func isReadyWithQuorum(c *api.Cluster) bool {
 // c.Detail gives the reason.
 func lacksID(c *api.Cluster) bool { return c.Replica == 0 && len(c.Members) == 0 && c.Detail != "" }
 
-func (t *tool) showStatus(all []replicaStatus) error {
+func formatStatus(all []replicaStatus) string {
 	var rows, groups []string
 	var best api.Cluster // the response from which the tables of the whole cluster come
 	for _, s := range all {
@@ -102,21 +98,23 @@ func (t *tool) showStatus(all []replicaStatus) error {
 	if best.InstanceName != "" {
 		process = "INSTANCE"
 	}
-	err := cmp.Or(t.printTable("URL\t"+process+"\tHEALTH\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", rows...),
-		t.warn("different clusters: ", otherClusterWarnings(all)), t.warn("" /* prefix */, statusWarnings(all)), t.printNextSteps(all))
-	if err == nil && best.Voters == 1 && len(best.Instances) > 1 {
-		_, err = fmt.Fprintf(t.out, "note: only 1 of %d instances votes, so its crash interrupts all locks. It takes 3 running instances to tolerate one\n", len(best.Instances))
+	text := formatTable("URL\t"+process+"\tHEALTH\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", rows...)
+	text += formatWarnings("different clusters: ", otherClusterWarnings(all))
+	text += formatWarnings("" /* prefix */, statusWarnings(all))
+	text += formatNextSteps(all)
+	if best.Voters == 1 && len(best.Instances) > 1 {
+		text += fmt.Sprintf("note: only 1 of %d instances votes, so its crash interrupts all locks. It takes 3 running instances to tolerate one\n", len(best.Instances))
 	}
-	if err == nil && len(best.Instances) > 0 {
-		err = t.printMembers("\n", best, 0 /* nameColumn */)
+	if len(best.Instances) > 0 {
+		text += "\n" + formatMembers(best, 0 /* nameColumn */)
 	}
-	if err == nil && len(groups) > 0 {
-		err = t.printTable("\nURL\tGROUP\tQUORUM\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", groups...)
+	if len(groups) > 0 {
+		text += "\n" + formatTable("URL\tGROUP\tQUORUM\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", groups...)
 	}
-	if err == nil && len(best.Slots) > 0 {
-		err = t.printSlots(best.Slots)
+	if len(best.Slots) > 0 {
+		text += "\n" + formatSlots(best.Slots)
 	}
-	return err
+	return text
 }
 
 // viewRank is the higher the more a response tells of the whole cluster.
@@ -185,8 +183,8 @@ func statusWarnings(all []replicaStatus) (lines []string) {
 	return lines
 }
 
-// printNextSteps prints each distinct next step once, with a replica that advises it unless all do.
-func (t *tool) printNextSteps(all []replicaStatus) error {
+// formatNextSteps returns each distinct next step once, with a replica that advises it unless all do.
+func formatNextSteps(all []replicaStatus) (text string) {
 	var steps []string
 	advisers := make(map[string][]string) // their URLs, by step
 	for _, s := range all {
@@ -203,25 +201,22 @@ func (t *tool) printNextSteps(all []replicaStatus) error {
 		if len(steps) > 1 || len(advisers[step]) < len(all) { // a step may speak of "this replica"
 			where = ", says " + advisers[step][0]
 		}
-		if _, err := fmt.Fprintf(t.out, "next step%s: %s\n", api.Printable(where), api.Printable(truncate(step))); err != nil {
-			return err
-		}
+		text += fmt.Sprintf("next step%s: %s\n", api.Printable(where), api.Printable(truncate(step)))
 	}
-	return nil
+	return text
 }
 
-// warn prints each warning on its own line, after prefix.
-func (t *tool) warn(prefix string, warnings []string) error {
+// formatWarnings puts each warning on its own line, after prefix.
+func formatWarnings(prefix string, warnings []string) string {
+	var b strings.Builder
 	for _, w := range warnings {
-		if _, err := fmt.Fprintln(t.out, "warning:", prefix+api.Printable(w)); err != nil {
-			return err
-		}
+		fmt.Fprintln(&b, "warning:", prefix+api.Printable(w))
 	}
-	return nil
+	return b.String()
 }
 
-// printSlots prints the slots of the fast tier.
-func (t *tool) printSlots(slots []api.Slot) error {
+// formatSlots returns the table of the fast tier's slots.
+func formatSlots(slots []api.Slot) string {
 	var rows []string
 	for _, slot := range slots {
 		counts := []any{slot.Names, slot.Holds, slot.Waits}
@@ -230,5 +225,5 @@ func (t *tool) printSlots(slots []api.Slot) error {
 		}
 		rows = append(rows, formatCells(append([]any{slot.Slot, nameOrID(slot.InstanceName, slot.Owner), formatAge(slot.Since)}, counts...)...))
 	}
-	return t.printTable("\nFAST-TIER SLOT\tOWNER\tOWNED FOR\tLOCKS\tHOLDS\tWAITS", rows...)
+	return formatTable("FAST-TIER SLOT\tOWNER\tOWNED FOR\tLOCKS\tHOLDS\tWAITS", rows...)
 }

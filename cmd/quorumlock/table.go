@@ -13,7 +13,12 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
-func (t *tool) printJSON(v any) error {
+// printResult prints the result of a command: v with -json, and otherwise text.
+func (t *tool) printResult(v any, text string) error {
+	if !t.json {
+		_, err := io.WriteString(t.out, text)
+		return err
+	}
 	e := json.NewEncoder(t.out)
 	e.SetIndent("", "  ")
 	return e.Encode(v)
@@ -23,16 +28,9 @@ func (t *tool) printJSON(v any) error {
 // line, so that one long name does not widen the whole table.
 const maxColumnWidth = 64
 
-// printTable prints a header and rows of tab-separated cells in aligned columns. A leading newline in head prints a
-// blank line before the table.
-func (t *tool) printTable(head string, rows ...string) error {
-	head, blankLine := strings.CutPrefix(head, "\n")
-	text := new(columnWidths).format(append([]string{head}, rows...))
-	if blankLine {
-		text = "\n" + text
-	}
-	_, err := io.WriteString(t.out, text)
-	return err
+// formatTable aligns a header and rows of tab-separated cells in columns.
+func formatTable(head string, rows ...string) string {
+	return new(columnWidths).format(append([]string{head}, rows...))
 }
 
 // columnWidths holds the widths of a table's columns. They only grow, so a table can be printed in parts.

@@ -47,11 +47,8 @@ func (t *tool) yield() func(context.Context, []string) error {
 		if readErr == nil {
 			report = t.awaitYield(ctx, name, before, *wait)
 		}
-		if result.Outcome = report.outcome; t.json {
-			return t.printJSON(result)
-		}
-		_, err = fmt.Fprintln(t.out, report.text)
-		return err
+		result.Outcome = report.outcome
+		return t.printResult(result, report.text+"\n")
 	}
 }
 
