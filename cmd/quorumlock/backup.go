@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -77,10 +78,7 @@ func streamBackup(w io.Writer, write func(io.Writer) error) (info quorumlock.Bac
 	})
 	err = write(io.MultiWriter(w, pw))
 	_ = pw.CloseWithError(err) // never fails
-	if verifyErr := verifier.Wait(); err == nil {
-		err = verifyErr
-	}
-	if err != nil {
+	if err = cmp.Or(err, verifier.Wait()); err != nil {
 		err = fmt.Errorf("the backup is incomplete: %w", err)
 	}
 	return info, err
@@ -99,11 +97,8 @@ func (dc *dashboardClient) backup(ctx context.Context, by, reason string, w io.W
 		timer := time.AfterFunc(dc.timeout, func() { cancel(fmt.Errorf("%s: no answer in %v", u.Redacted(), dc.timeout)) })
 		resp, err := dc.send(ctx, http.MethodPost, u, "backup", nil /* query */, "application/json", bytes.NewReader(body))
 		timer.Stop() // no timeout for the body, since its duration depends on its size
-		if cause := context.Cause(ctx); err != nil && cause != nil {
-			return cause
-		}
 		if err != nil {
-			return err
+			return cmp.Or(context.Cause(ctx), err)
 		}
 		defer func() { _ = resp.Body.Close() }()
 		if t := resp.Header.Get("Content-Type"); t != api.BackupType {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -264,10 +265,7 @@ func isStale(body []byte) bool {
 // defaultActor returns "user@host", the default name of the operator. It falls back to the UID because USER is not
 // always set, for example in cron jobs and containers.
 func defaultActor() string {
-	name := os.Getenv("USER")
-	if name == "" {
-		name = "uid " + strconv.Itoa(os.Getuid())
-	}
+	name := cmp.Or(os.Getenv("USER"), "uid "+strconv.Itoa(os.Getuid()))
 	host, err := os.Hostname()
 	if err != nil {
 		return name

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -85,9 +86,7 @@ func (c *holdConn) readLoop(ctx context.Context, r io.ReadCloser) {
 			return
 		}
 	}
-	if c.err = lines.Err(); c.err == nil {
-		c.err = errConnLost
-	}
+	c.err = cmp.Or(lines.Err(), errConnLost)
 }
 
 // send queues a message without blocking. It replaces any message that has not been sent yet.

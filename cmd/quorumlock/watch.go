@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -63,30 +64,21 @@ func (t *tool) streamEvents(ctx context.Context, u *url.URL, prefix string) (con
 	watchdog := time.AfterFunc(t.dashboardAPI.timeout, func() { cancel(fmt.Errorf("%s is not responding", u.Redacted())) })
 	defer watchdog.Stop()
 	resp, err := t.dashboardAPI.send(ctx, http.MethodGet, u, "events", url.Values{"prefix": {prefix}}, "" /* contentType */, nil /* body */)
-	if err == nil {
-		connected = true
-		defer func() { _ = resp.Body.Close() }()
-		lines := bufio.NewScanner(resp.Body)
-		lines.Buffer(nil, 1<<20)
-		for err == nil && lines.Scan() {
-			watchdog.Reset(idleTimeout)
-			if body, ok := strings.CutPrefix(lines.Text(), "data: "); ok {
-				if err = t.printEvent(body); err != nil {
-					err = permanentError{err} // trying another dashboard would not help
-				}
+	if err != nil {
+		return false, cmp.Or(context.Cause(ctx), err)
+	}
+	defer func() { _ = resp.Body.Close() }()
+	lines := bufio.NewScanner(resp.Body)
+	lines.Buffer(nil, 1<<20)
+	for err == nil && lines.Scan() {
+		watchdog.Reset(idleTimeout)
+		if body, ok := strings.CutPrefix(lines.Text(), "data: "); ok {
+			if err = t.printEvent(body); err != nil {
+				err = permanentError{err} // trying another dashboard would not help
 			}
 		}
-		if err == nil {
-			err = lines.Err()
-		}
-		if err == nil {
-			err = errStreamClosed
-		}
 	}
-	if cause := context.Cause(ctx); cause != nil {
-		return connected, cause
-	}
-	return connected, err
+	return true, cmp.Or(context.Cause(ctx), err, lines.Err(), errStreamClosed)
 }
 
 // printEvent prints one event, given its JSON encoding.
