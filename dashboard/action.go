@@ -85,32 +85,26 @@ const (
 
 // serveAction checks and performs the requested action. Authorize is called last, so it sees only actions that have
 // passed all other checks.
-func (h *handler) serveAction(resp *responder, kind Kind) {
+func (h *handler) serveAction(resp *responder, kind Kind) error {
 	resp.wantsJSON = resp.wantsJSON || mediaType(resp.r) == "application/json" // a JSON request gets a JSON response, also for errors
 	if h.opts.Authorize == nil {
-		resp.writeError(&httpError{http.StatusForbidden, "Actions are not enabled: the application must set Authorize in dashboard.Options."})
-		return
+		return &httpError{http.StatusForbidden, "Actions are not enabled: the application must set Authorize in dashboard.Options."}
 	}
 	if kind.changesMembers() && !h.opts.ChangeMembers {
-		resp.writeError(&httpError{http.StatusForbidden, "Membership changes are not enabled: the application must set ChangeMembers in dashboard.Options."})
-		return
+		return &httpError{http.StatusForbidden, "Membership changes are not enabled: the application must set ChangeMembers in dashboard.Options."}
 	}
 	if err := h.crossOrigin.Check(resp.r); err != nil {
-		resp.writeError(&httpError{http.StatusForbidden, "Cross-origin requests are not allowed."})
-		return
+		return &httpError{http.StatusForbidden, "Cross-origin requests are not allowed."}
 	}
 	a, err := h.parseAction(resp.w, resp.r, kind)
 	if err != nil {
-		resp.writeError(err)
-		return
+		return err
 	}
 	if err := h.opts.Authorize(resp.r, a); err != nil {
-		resp.writeError(&httpError{http.StatusForbidden, "Not allowed: " + err.Error()})
-		return
+		return &httpError{http.StatusForbidden, "Not allowed: " + err.Error()}
 	}
 	if kind == Backup {
-		h.serveBackup(resp)
-		return
+		return h.serveBackup(resp)
 	}
 	ctx, cancel := context.WithTimeout(resp.r.Context(), actionTimeout)
 	defer cancel()
@@ -119,13 +113,12 @@ func (h *handler) serveAction(resp *responder, kind Kind) {
 	case kind.changesMembers() && errors.Is(err, quorumlock.ErrUnfinished):
 		// api.Done is also the response to an unfinished action. It is sent as JSON, which needs no page template.
 		resp.writePage(http.StatusAccepted, page{}, api.Done{Waiting: err.Error()})
-		return
+		return nil
 	case err != nil:
-		resp.writeError(err)
-		return
+		return err
 	case resp.wantsJSON:
 		resp.writePage(http.StatusOK, page{}, api.Done{Done: string(kind)})
-		return
+		return nil
 	}
 	// Redirect to another page, so that a reload does not repeat the action.
 	target := "sessions"
@@ -139,6 +132,7 @@ func (h *handler) serveAction(resp *responder, kind Kind) {
 	}
 	resp.w.Header().Set("Location", target)
 	resp.w.WriteHeader(http.StatusSeeOther)
+	return nil
 }
 
 func (h *handler) perform(ctx context.Context, a Action) error {

@@ -11,13 +11,12 @@ import (
 
 // serveBackup streams a backup of the cluster. If the backup fails partway, the response is aborted, and
 // quorumlock.InspectBackup rejects the truncated data.
-func (h *handler) serveBackup(resp *responder) {
+func (h *handler) serveBackup(resp *responder) error {
 	ctx, cancel := context.WithTimeout(resp.r.Context(), pageLoadTimeout) // bounds only the wait in acquireScanPermit
 	release, err := h.acquireScanPermit(ctx)                              // a backup counts toward the limit on concurrent scans of all locks
 	cancel()
 	if err != nil {
-		resp.writeError(err)
-		return
+		return err
 	}
 	defer release()
 	// The quorum check has a timeout, but the backup as a whole has none. Its duration depends on the state size, the
@@ -26,20 +25,19 @@ func (h *handler) serveBackup(resp *responder) {
 	err = errors.Join(h.node.Admin().CheckQuorum(ctx)...)
 	cancel()
 	if err != nil {
-		resp.writeError(err)
-		return
+		return err
 	}
 	resp.w.Header().Set("Content-Type", api.BackupType)
 	resp.w.Header().Set("Content-Disposition", `attachment; filename="quorumlock.backup"`)
 	w := &deadlineWriter{w: resp.w, control: http.NewResponseController(resp.w)}
 	err = h.node.Admin().Backup(resp.r.Context(), w)
-	switch {
-	case err != nil && !w.started:
+	if err != nil {
+		if w.started {
+			panic(http.ErrAbortHandler) // lets the client detect the truncation
+		}
 		resp.w.Header().Del("Content-Disposition")
-		resp.writeError(err)
-	case err != nil:
-		panic(http.ErrAbortHandler) // lets the client detect the truncation
 	}
+	return err
 }
 
 // A deadlineWriter extends the write deadline before each write, so that a slow client times out only if it stops

@@ -133,41 +133,49 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		wantsJSON = strings.Contains(accept, "application/json") && !strings.Contains(accept, "text/html")
 	}
 	resp := &responder{h: h, w: w, r: r, wantsJSON: wantsJSON, pageName: name}
-	if !h.hostAllowed(r.Host) {
-		resp.writeError(&httpError{http.StatusMisdirectedRequest, fmt.Sprintf("The host %.64q is not allowed. "+
-			"To allow it, add it to dashboard.Options.AllowedHosts.", r.Host)})
-		return
+	if err := h.route(resp, name); err != nil {
+		resp.writeError(err)
 	}
-	if kind, ok := actionKinds[name]; ok {
-		if resp.requireMethod(http.MethodPost) {
-			h.serveAction(resp, kind)
-		}
-		return
-	}
+}
+
+// route serves a request, or returns the error to respond with.
+func (h *handler) route(resp *responder, name string) error {
+	kind, isAction := actionKinds[name]
 	p, isPage := pages[name]
+	methods := []string{http.MethodGet, http.MethodHead}
 	switch {
-	case name == "hold":
-		if resp.requireMethod(http.MethodPost) {
-			h.serveHold(resp)
-		}
+	case !h.hostAllowed(resp.r.Host):
+		return &httpError{http.StatusMisdirectedRequest, fmt.Sprintf("The host %.64q is not allowed. "+
+			"To allow it, add it to dashboard.Options.AllowedHosts.", resp.r.Host)}
+	case isAction || name == "hold":
+		methods = []string{http.MethodPost}
 	case !isPage && name != "events" && !isStaticFile(name):
-		resp.writeError(&httpError{http.StatusNotFound, "Page not found."})
-	case !resp.requireMethod(http.MethodGet, http.MethodHead):
-	case !isStaticFile(name) && !pagesServedBeforeID[name] && lacksID(h.node.Status()):
-		resp.writeError(&httpError{http.StatusServiceUnavailable, "This process has no id yet: " + h.node.Status().Health.Summary + "."})
-	case name == "events":
-		h.serveEvents(resp)
-	case isPage:
-		h.servePage(resp, p)
-	default:
-		h.serveStatic(w, r, name)
+		return &httpError{http.StatusNotFound, "Page not found."}
 	}
+	switch {
+	case !slices.Contains(methods, resp.r.Method):
+		resp.w.Header().Set("Allow", strings.Join(methods, ", "))
+		return &httpError{http.StatusMethodNotAllowed, "The method must be " + strings.Join(methods, " or ") + "."}
+	case isAction:
+		return h.serveAction(resp, kind)
+	case name == "hold":
+		h.serveHold(resp)
+	case isStaticFile(name):
+		h.serveStatic(resp.w, resp.r, name)
+	case !pagesServedBeforeID[name] && lacksID(h.node.Status()):
+		return &httpError{http.StatusServiceUnavailable, "This process has no id yet: " + h.node.Status().Health.Summary + "."}
+	case isPage:
+		return h.servePage(resp, p)
+	default:
+		return h.serveEvents(resp)
+	}
+	return nil
 }
 
 // pagesServedBeforeID lists the pages that work before a replica with an empty data directory has been assigned its ID.
 var pagesServedBeforeID = map[string]bool{"cluster": true, "busiest": true}
 
-func (h *handler) servePage(resp *responder, p page) {
+func (h *handler) servePage(resp *responder, p page) error {
 	s, report := (*node.Node)(h.node).Diagnose()
 	ctx, cancel := context.WithTimeout(resp.r.Context(), pageLoadTimeout)
 	defer cancel()
@@ -180,15 +188,14 @@ func (h *handler) servePage(resp *responder, p page) {
 		if inGrace {
 			why = "Nothing to show yet: "
 		}
-		resp.writeError(&httpError{http.StatusServiceUnavailable, why + s.Health.Summary + "."})
-		return
+		return &httpError{http.StatusServiceUnavailable, why + s.Health.Summary + "."}
 	}
 	data, err := p.load(h, ctx, resp.r)
 	if err != nil {
-		resp.writeError(err)
-		return
+		return err
 	}
 	resp.writePage(http.StatusOK, p, data)
+	return nil
 }
 
 // deployment returns how the node takes part in its cluster, which the public API does not say.
@@ -268,16 +275,6 @@ type responder struct {
 	pageName  string // name of the requested page
 
 	stale bool // the data may be out of date
-}
-
-// requireMethod reports whether the request uses one of the given methods. If not, it responds with status 405.
-func (rs *responder) requireMethod(methods ...string) bool {
-	if slices.Contains(methods, rs.r.Method) {
-		return true
-	}
-	rs.w.Header().Set("Allow", strings.Join(methods, ", "))
-	rs.writeError(&httpError{http.StatusMethodNotAllowed, "The method must be " + strings.Join(methods, " or ") + "."})
-	return false
 }
 
 func (rs *responder) writeError(err error) {

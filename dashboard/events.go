@@ -110,24 +110,21 @@ func (b *eventBuffer) watch(ctx context.Context, h *handler, filter eventFilter)
 }
 
 // serveEvents streams lock changes as server-sent events until the client disconnects or the node closes.
-func (h *handler) serveEvents(resp *responder) {
+func (h *handler) serveEvents(resp *responder) error {
 	filter, err := parseEventFilter(resp.r)
 	if err != nil {
-		resp.writeError(err)
-		return
+		return err
 	}
 	client := h.clientKey(resp.r)
-	const description = "open event streams" // for the error message
 	maxPerClient := max(h.opts.MaxWatchers/4, 1)
-	if err := h.streamLimiter.acquire(description, client, h.opts.MaxWatchers, maxPerClient); err != nil {
-		resp.writeError(err)
-		return
+	if err := h.streamLimiter.acquire("open event streams", client, h.opts.MaxWatchers, maxPerClient); err != nil {
+		return err
 	}
 	defer h.streamLimiter.release(client)
 	resp.w.Header().Set("Content-Type", "text/event-stream")
 	resp.w.Header().Set("X-Accel-Buffering", "no") // disables buffering in nginx
 	if resp.r.Method == http.MethodHead {
-		return
+		return nil
 	}
 	ctx, cancel := context.WithCancel(resp.r.Context())
 	var buf eventBuffer
@@ -137,6 +134,7 @@ func (h *handler) serveEvents(resp *responder) {
 	defer cancel()
 	defer context.AfterFunc(h.shutdownContext(resp.r), cancel)()
 	h.writeEvents(ctx, resp.w, &buf)
+	return nil
 }
 
 // shutdownContext returns a context that is canceled when the request's server starts to shut down. Shutdown waits for
