@@ -17,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -118,18 +119,15 @@ func (h *handler) loadCluster(ctx context.Context) clusterPage {
 		clients      []quorumlock.ClientInfo
 		members      []quorumlock.Member
 		slots        []api.Slot
-		own          = h.node.Status()
-		locks        = countLocks(own)
 	)
 	if err == nil {
-		// The calls run concurrently, because three of them wait for the owners of the slots (shards of the fast tier,
-		// which grants the "fast/" locks from memory), and one of those replicas may be unresponsive.
+		// The calls run concurrently, because three of them wait for the slots' owners, and one may be unresponsive.
 		var wg sync.WaitGroup
 		var errs [4]error
 		wg.Go(func() { openSessions, errs[0] = h.node.Sessions(ctx) })
 		wg.Go(func() { clients, errs[1] = h.node.Clients(ctx) })
 		wg.Go(func() { members, errs[2] = h.node.Admin().Members(ctx) })
-		wg.Go(func() { slots, locks, errs[3] = slotsAndLockCount(ctx, h.node) })
+		wg.Go(func() { slots, errs[3] = ownedSlots(ctx, h.node) })
 		wg.Wait()
 		err = cmp.Or(errs[:]...)
 	}
@@ -137,19 +135,22 @@ func (h *handler) loadCluster(ctx context.Context) clusterPage {
 	if errors.Is(err, errNoID) { // the health already explains the wait
 		err = nil
 	}
-	s, nextStep := h.status(err)
+	s, report := (*node.Node)(h.node).Diagnose()
+	warnings := slices.DeleteFunc(s.Warnings, func(w string) bool { return w == s.Health.String() })
+	report = report.AfterQuorumCheck(err)
+	s.Health = report.Health
 	v := api.Cluster{
 		Health: string(s.Health.Level), Detail: s.Health.Summary, Replica: s.ReplicaID,
 		Epoch: s.Epoch, // increases at each start of the process
 		Ready: s.Ready, Sessions: s.Sessions, Holds: s.Holds, Waits: s.Waits,
 		Level: s.Level, MaxLevel: s.MaxLevel, // feature levels (format versions): the active one, and the highest supported
-		Warnings: slices.DeleteFunc(own.Warnings, func(w string) bool { return w == own.Health.String() }), Members: []api.Member{},
+		Warnings: warnings, Members: []api.Member{},
 		Clients: len(clients), Client: s.Client,
 		Link:  s.Link, // on a client, the ID of the replica that it is connected to
 		Slots: slots, MemberChanges: toAPIMemberChanges(s, instances.Names),
 		Voters: s.Health.Voters, Reachable: s.Health.Reachable,
 		Spare: s.Health.Spare, // how many more voters may fail before the quorum is lost
-		Since: s.Health.Since, ClusterID: s.ClusterID, NextStep: nextStep,
+		Since: s.Health.Since, ClusterID: s.ClusterID, NextStep: report.NextStep(),
 		Instance: h.deployment() == raft.WithDiscover, InstanceName: instances.Self, Instances: toAPIInstances(s, instances),
 	}
 	for i, g := range s.Groups {
@@ -173,7 +174,7 @@ func (h *handler) loadCluster(ctx context.Context) clusterPage {
 		fillCounts(&v, openSessions, clients)
 	}
 	fillDeprecated(&v, s)
-	return clusterPage{Cluster: v, Locks: locks, HealthBanner: healthOf(s)}
+	return clusterPage{Cluster: v, Locks: countLocks(s, slots...), HealthBanner: healthOf(s)}
 }
 
 // knownVoters returns the voters that this node knows without asking a quorum.

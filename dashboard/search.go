@@ -102,10 +102,11 @@ func (h *handler) loadLocks(ctx context.Context, r *http.Request) (any, error) {
 	if sortKey == nil && v.Order != "" {
 		return nil, badRequest("order must be wait, age or queue, or omitted to sort by name, not %.64q.", v.Order)
 	}
-	// Only the total number of locks in use is needed, not the slots (shards of the in-memory fast tier).
-	if _, v.InUse, err = slotsAndLockCount(ctx, h.node); err != nil {
+	slots, err := ownedSlots(ctx, h.node)
+	if err != nil {
 		return nil, err
 	}
+	v.InUse = countLocks(h.node.Status(), slots...)
 	if sortKey == nil {
 		// The filter string only tells listings apart in the cache of page cursors.
 		key := pageKey{prefix: prefix, filter: "find " + find, after: after, limit: limit}

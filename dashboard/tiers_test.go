@@ -59,7 +59,7 @@ func TestSilentOwnerOfASlot(t *testing.T) {
 		sim, all := simulate(t, 1)
 		_, err := all[0].Describe(ctxOf(t), "fast/job")
 		require.NoError(t, err)
-		slots, _, err := slotsAndLockCount(ctxOf(t), all[0])
+		slots, err := ownedSlots(ctxOf(t), all[0])
 		require.NoError(t, err)
 		require.Len(t, slots, 1)
 		owner := slots[0].Owner

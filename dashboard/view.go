@@ -43,21 +43,19 @@ type jobsPage struct {
 	SuccessMessage string `json:"-"`
 }
 
-// countLocks returns the number of locks in use in all Raft groups.
-func countLocks(s quorumlock.Status) (n int) {
+// countLocks returns the number of locks in use in all Raft groups and the given slots.
+func countLocks(s quorumlock.Status, slots ...api.Slot) int {
+	n, _ := countFast(slots)
 	for _, g := range s.Groups {
 		n += g.Locks
 	}
 	return n
 }
 
-// slotsAndLockCount returns the slots that have an owner, and the number of locks in use in the Raft groups and those
-// slots together. A slot is a partition of the fast tier, whose locks one replica grants from memory, without Raft. It
-// returns no slots if ctx asks for stale reads, as it does when the quorum is lost.
-func slotsAndLockCount(ctx context.Context, n *quorumlock.Node) (used []api.Slot, locks int, err error) {
-	locks = countLocks(n.Status())
+// ownedSlots returns the slots (partitions of the fast tier) that have an owner, or none if the quorum is lost.
+func ownedSlots(ctx context.Context, n *quorumlock.Node) (used []api.Slot, err error) {
 	if usesStaleReads(ctx) {
-		return nil, locks, nil
+		return nil, nil
 	}
 	slots, err := n.Slots(ctx)
 	for _, s := range slots {
@@ -69,9 +67,9 @@ func slotsAndLockCount(ctx context.Context, n *quorumlock.Node) (used []api.Slot
 		if s.Err != nil {
 			v.Error = s.Err.Error()
 		}
-		used, locks = append(used, v), locks+s.Names
+		used = append(used, v)
 	}
-	return used, locks, err
+	return used, err
 }
 
 func formatToken(t fencing.Token) string { return formatUint(uint64(t)) }
