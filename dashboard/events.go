@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -27,17 +28,12 @@ type eventFilter struct {
 	Kind   string `json:"kind,omitempty"`
 }
 
-func parseEventFilter(r *http.Request) (f eventFilter, err error) {
+func parseEventFilter(r *http.Request) (eventFilter, error) {
 	q, err := parseQuery(r)
-	for _, field := range []struct {
-		key string
-		to  *string
-	}{{"prefix", &f.Prefix}, {"owner", &f.Owner}, {"kind", &f.Kind}} {
-		if err == nil {
-			*field.to, err = stringParam(q, field.key)
-		}
-	}
-	return f, err
+	prefix, prefixErr := stringParam(q, "prefix")
+	owner, ownerErr := stringParam(q, "owner")
+	kind, kindErr := stringParam(q, "kind")
+	return eventFilter{prefix, owner, kind}, cmp.Or(err, prefixErr, ownerErr, kindErr)
 }
 
 // matchesOwnerAndKind reports whether e passes the filter, apart from Prefix, which Node.Watch applies. Events that are

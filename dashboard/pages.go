@@ -37,10 +37,7 @@ func parseQuery(r *http.Request) (url.Values, error) {
 	if err != nil {
 		return nil, badRequest("The query string cannot be parsed: %.256v.", err)
 	}
-	if err := checkNoRepeats(q); err != nil {
-		return nil, err
-	}
-	return q, nil
+	return q, checkNoRepeats(q)
 }
 
 // checkNoRepeats rejects a query or a form that has several values for one key.
@@ -77,17 +74,10 @@ func stringParam(q url.Values, key string) (string, error) {
 // cursor and the page size.
 func parsePaging(r *http.Request, filterKey string) (filter, after string, limit int, err error) {
 	q, err := parseQuery(r)
-	if err != nil {
-		return "", "", 0, err
-	}
-	if filter, err = stringParam(q, filterKey); err != nil {
-		return "", "", 0, err
-	}
-	if after, err = stringParam(q, "after"); err != nil {
-		return "", "", 0, err
-	}
-	limit, err = intParam(q, "limit", defaultLimit, 1, maxLimit)
-	return filter, after, limit, err
+	filter, filterErr := stringParam(q, filterKey)
+	after, afterErr := stringParam(q, "after")
+	limit, limitErr := intParam(q, "limit", defaultLimit, 1, maxLimit)
+	return filter, after, limit, cmp.Or(err, filterErr, afterErr, limitErr)
 }
 
 // cutPage returns a page of a sorted list, and the cursors of the pages around it. cursor returns that of an item, and
@@ -406,22 +396,13 @@ func (h *handler) loadSession(ctx context.Context, r *http.Request) (any, error)
 // loadLiveEventsPage returns only the filter of the page that streams lock events. The browser fetches the events from
 // serveEvents.
 func (h *handler) loadLiveEventsPage(_ context.Context, r *http.Request) (any, error) {
-	f, err := parseEventFilter(r)
-	return f, err
+	return parseEventFilter(r)
 }
 
 // parseSessionID parses the format of sessions.ID.String.
 func parseSessionID(s string) (id sessions.ID, err error) {
-	parts := strings.Split(s, ".")
-	if len(parts) == 3 {
-		for i, field := range []*uint64{&id.Replica, &id.Epoch, &id.Seq} {
-			if *field, err = strconv.ParseUint(parts[i], 10, 64); err != nil {
-				break
-			}
-		}
-		if err == nil && id.String() == s {
-			return id, nil
-		}
+	if _, err := fmt.Sscanf(s, "%d.%d.%d", &id.Replica, &id.Epoch, &id.Seq); err == nil && id.String() == s {
+		return id, nil
 	}
 	return sessions.ID{}, badRequest("A session ID must look like 3.1.2, not %.64q.", s)
 }
