@@ -127,7 +127,8 @@ func (c *Client) useFirstLink(l establishedLink) {
 // called when the client switches to another cluster. If Start fails, the client is closed.
 func (c *Client) Start(ctx context.Context, onClusterChange func()) error {
 	c.onClusterChange = onClusterChange
-	c.run(health.Assess)
+	c.start(c.first)
+	c.Manager.Goroutines.Go(func() { c.logHealth(health.Assess) })
 	if !c.Resumable() {
 		return nil
 	}
@@ -135,11 +136,6 @@ func (c *Client) Start(ctx context.Context, onClusterChange func()) error {
 		return errors.Join(err, c.Manager.Close())
 	}
 	return nil
-}
-
-func (c *Client) run(assess func(health.Observation) health.Report) {
-	c.start(c.first)
-	c.Manager.Goroutines.Go(func() { c.logHealth(assess) })
 }
 
 // Resumable reports whether a later process can take over the client's identity and sessions.

@@ -37,6 +37,7 @@ func NewInstanceClient(cfg Config, groups int, route link.Route, hosted func(pro
 func (c *InstanceClient) Start(onClusterChange func(), assess func(health.Observation) health.Report) {
 	m := c.Manager
 	c.onClusterChange = onClusterChange
+	m.Goroutines.Go(func() { c.logHealth(assess) })
 	m.Goroutines.Go(func() {
 		l, err := c.connect(m.Ctx, c.firstHandshake)
 		if err != nil {
@@ -45,7 +46,7 @@ func (c *InstanceClient) Start(onClusterChange func(), assess func(health.Observ
 		}
 		m.SetReplicaID(l.welcome.Client.Replica)
 		c.useFirstLink(l)
-		c.run(assess)
+		c.start(c.first)
 	})
 }
 

@@ -59,7 +59,23 @@ func TestHealthThroughAnOutage(t *testing.T) {
 		requireProbePasses(survivor, 0)
 
 		require.Contains(t, log.String(), fmt.Sprintf("instance=%q", name))
+		require.Regexp(t, `linked to a replica" replica=\d instance="web-`, log.String())
 		require.Contains(t, log.String(), "nothing can be locked")
 		require.NotRegexp(t, `AddReplica|Options.Contacts|Restore a backup|locked" replica=`, log.String(), "that is for those who manage replicas")
+	})
+}
+
+func TestInstancesThatWereNeverReadyLogTheNextStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, logs := testcluster.New(t, testcluster.Discover(2)), new([2]testenv.Lines)
+		for i, in := range d.Nodes {
+			in.Options.Groups, in.Options.Logger = 1+i, logs[i].Logger()
+			in.Start()
+		}
+		time.Sleep(15 * time.Second)
+		for i, in := range d.Nodes {
+			require.Equal(t, health.Mismatch, diagnose(in).Cause)
+			require.Contains(t, logs[i].String(), `next_step="Give all instances the same Options.Groups`)
+		}
 	})
 }

@@ -59,10 +59,9 @@ type Replica interface {
 
 // A ReplicaConfig describes a replica to host.
 type ReplicaConfig struct {
-	Engine        replica.Config
-	Restore       *backup.Restoration // set for the founder
-	ClaimsFrom    int64               // see protocol.Welcome
-	NameOfReplica func(id uint64) string
+	Engine     replica.Config
+	Restore    *backup.Restoration // set for the founder
+	ClaimsFrom int64               // see protocol.Welcome
 
 	// GuardLink wraps the replica's end of a link, so that it fails while the replica may not serve.
 	GuardLink func(link.Stream) link.Stream
@@ -154,12 +153,12 @@ func (in *Instance) hostLocked(id uint64, useDir useFunc, configure func(*Replic
 	h := &hosted{id: id, cluster: c, retire: make(chan struct{}, 1), done: make(chan struct{}), state: replicaState{ID: id}}
 	h.ctx, h.stop = context.WithCancelCause(in.following.ctx)
 	h.links, h.stopLinks = context.WithCancel(h.ctx)
-	cfg := ReplicaConfig{Engine: in.cfg.Engine, ClaimsFrom: c.Start, NameOfReplica: in.nameOfReplica, Links: h.links, GuardLink: func(s link.Stream) link.Stream { return guardedLink{s, in} }}
+	cfg := ReplicaConfig{Engine: in.cfg.Engine, ClaimsFrom: c.Start, Links: h.links, GuardLink: func(s link.Stream) link.Stream { return guardedLink{s, in} }}
 	e := &cfg.Engine
 	e.Cluster += "/" + c.ID // replicas of different foundings reject each other
 	e.ReplicaID, e.Address, e.Restore, e.RememberedIDs = id, in.address, "", members.RememberedIDs
 	e.NetListen = func(string) (net.Listener, error) { return in.transport.Load().Share(), nil }
-	e.Logger = slog.New(replicaLogHandler{in.Log.Handler(), &h.muted, in.nameOfReplica})
+	e.Logger = slog.New(replicaLogHandler{in.Log.Handler(), &h.muted, in.NameOfReplica})
 	configure(&cfg)
 	in.hosted = h
 	in.revision++

@@ -46,8 +46,8 @@ func (in *Instance) nameOf(address string) string {
 	return in.names.byAddress[address].at(address)
 }
 
-// nameOfReplica is like nameOf for the instance that hosts or has hosted a replica. It returns "" if that is unknown.
-func (in *Instance) nameOfReplica(id uint64) string {
+// NameOfReplica is like nameOf for the instance that hosts or has hosted a replica. It returns "" if that is unknown.
+func (in *Instance) NameOfReplica(id uint64) string {
 	in.names.mu.Lock()
 	defer in.names.mu.Unlock()
 	n := in.names.byReplica[id]

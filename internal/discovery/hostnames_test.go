@@ -26,8 +26,8 @@ func TestNamesAreBounded(t *testing.T) {
 		})
 	}
 	require.Len(t, in.names.byReplica, maxNamedReplicas)
-	require.Equal(t, `a\nb (`+addr(1)+")", in.nameOfReplica(1))
-	require.Empty(t, in.nameOfReplica(2))
+	require.Equal(t, `a\nb (`+addr(1)+")", in.NameOfReplica(1))
+	require.Empty(t, in.NameOfReplica(2))
 	require.Len(t, in.names.byReplica[last].Host, 255)
 	require.Equal(t, addr(3), in.nameOf(addr(3)))
 	in.refreshNamesLocked()

@@ -168,9 +168,14 @@ func (in *Instance) foundingObstacleLocked() (health.Cause, string) {
 	if problem := in.listProblemLocked(); problem != "" {
 		return health.BadList, problem
 	}
+	cause := health.NoCluster
 	for _, address := range in.list.addresses {
 		switch r := in.reportFromLocked(address); {
-		case r == nil || !r.running() || r.follows(in.following.cluster):
+		case r == nil || r.follows(in.following.cluster):
+		case !r.running():
+			if r.Groups != in.cfg.Engine.Groups {
+				cause = health.Mismatch
+			}
 		case r.Groups != in.cfg.Engine.Groups:
 			return health.Mismatch, fmt.Sprintf("the cluster at %s has %d groups, and Options.Groups is %d: it must be the same", in.nameOf(address), r.Groups, in.cfg.Engine.Groups)
 		case in.contacts[address].listsUs:
@@ -193,7 +198,7 @@ func (in *Instance) foundingObstacleLocked() (health.Cause, string) {
 	case r == nil:
 		return health.NoCluster, "every listed address must answer or leave the list, but at least this one does not: " + in.describeSilenceLocked(founder)
 	default:
-		return health.NoCluster, peer.Printable(cmp.Or(r.Waiting, in.obstacleLocked(), "the instances are agreeing on it"))
+		return cause, peer.Printable(cmp.Or(r.Waiting, in.obstacleLocked(), "the instances are agreeing on it"))
 	}
 }
 

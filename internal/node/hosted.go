@@ -25,7 +25,6 @@ type hostedReplica struct {
 func openHosted(c Config, cfg discovery.ReplicaConfig, open Opener) (discovery.Replica, error) {
 	own := Config{Process: c.Process, Grace: c.Grace, claimsFrom: cfg.ClaimsFrom, guardLink: cfg.GuardLink, maxRemoteTTL: c.Process.MaxRemoteTTL()}
 	own.Process.ReplicaID, own.Process.Log, own.Process.Scheduling = cfg.Engine.ReplicaID, cfg.Engine.Logger, c.Process.Scheduling.Fresh()
-	own.Process.NameOfReplica = cfg.NameOfReplica
 	n, r, err := startReplica(own, cfg.Engine, open, cfg.Restore)
 	if err != nil {
 		return nil, err

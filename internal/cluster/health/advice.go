@@ -47,7 +47,7 @@ func (r Report) NextStep() string {
 	case CannotHost:
 		return "Give this instance a writable Dir or temporary directory with free space. It retries by itself."
 	case Mismatch:
-		return "Give all instances the same value of the option that the cause names, or undo the update that has changed it."
+		return "Give all instances the same Options.Groups and the same use of TLS, or undo the update that has changed them."
 	}
 	return r.stepWithoutQuorum()
 }
@@ -65,7 +65,7 @@ func (r Report) stepWithoutQuorum() string {
 	case r.Cause == BadList:
 		return "Check the name that Discover looks up, and the name server. Its list must have every running instance, ready or not." + keepListed
 	case r.Cause == NoFounder:
-		return "Restart instances that have crashed or hang, and check the network to the others. " + JoinAdvice + "."
+		return "Check the network to the other instances, and make sure that those which the list lacks have ended. " + JoinAdvice + "."
 	case r.deployment == raft.WithDiscover:
 		return "Restart instances that have crashed or hang, and check the network to the others. The instances recover by themselves once a " +
 			"majority of the voters answers, or once Discover lists all running instances and no others, which a DNS cache can delay by 30 s." + keepListed

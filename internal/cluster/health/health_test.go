@@ -207,7 +207,7 @@ func TestNextStepFitsTheDeployment(t *testing.T) {
 		{instance(inGrace), "Wait", "Restart instances"},
 		{instance(leaderless(9*s, BadList)), "Check the name", "Restart"},
 		{instance(leaderless(9*s, NoFounder)), "start one instance without Join", "by themselves"},
-		{instance(restarted, leaderless(s, Mismatch)), "the same value", "Wait"},
+		{instance(restarted, leaderless(s, Mismatch)), "the same Options.Groups", "Wait"},
 		{instance(hosts(replica(3, 0, stalled(9*s)))), "this instance's disk", "keep its directory"},
 		{client(silent), "dashboard of a replica", "backup"},
 		{replica(5, 0, silent), "check the network", "backup"},
