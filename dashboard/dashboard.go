@@ -163,7 +163,7 @@ func (h *handler) route(resp *responder, name string) error {
 	case isStaticFile(name):
 		h.serveStatic(resp.w, resp.r, name)
 	case !pagesServedBeforeID[name] && lacksID(h.node.Status()):
-		return &httpError{http.StatusServiceUnavailable, "This process has no id yet: " + h.node.Status().Health.Summary + "."}
+		return &httpError{http.StatusServiceUnavailable, "Nothing to show yet: " + h.node.Status().Health.Summary + "."}
 	case isPage:
 		return h.servePage(resp, p)
 	default:
@@ -175,11 +175,17 @@ func (h *handler) route(resp *responder, name string) error {
 // pagesServedBeforeID lists the pages that work before a replica with an empty data directory has been assigned its ID.
 var pagesServedBeforeID = map[string]bool{"cluster": true, "busiest": true}
 
-func (h *handler) servePage(resp *responder, p page) error {
+// status also reports whether the node is an instance in a grace period, during which its client has no link.
+func (h *handler) status() (s quorumlock.Status, inGrace bool) {
 	s, report := (*node.Node)(h.node).Diagnose()
+	return s, report.Cause == health.GracePeriod && h.deployment() == raft.WithDiscover
+}
+
+func (h *handler) servePage(resp *responder, p page) error {
+	s, inGrace := h.status()
 	ctx, cancel := context.WithTimeout(resp.r.Context(), pageLoadTimeout)
 	defer cancel()
-	switch inGrace := report.Cause == health.GracePeriod && h.deployment() == raft.WithDiscover; {
+	switch {
 	case s.Health.Level != quorumlock.HealthNoMajority && !inGrace || lacksID(s):
 	case !s.Client:
 		resp.stale, ctx = true, context.WithValue(quorumlock.AllowStale(ctx), staleKey{}, true)

@@ -110,8 +110,9 @@ func TestPagesOfSurvivorsInAGracePeriod(t *testing.T) {
 			n.AwaitSummary(quorumlock.HealthStarting, "grants no locks")
 			h, start := New(n.Node, Options{}), time.Now()
 			require.Contains(t, get(h, "/locks").Body.String(), "grants no locks")
-			require.Less(t, time.Since(start), pageLoadTimeout)
 			page := get(h, "/").Body.String()
+			require.Less(t, time.Since(start), overviewQueryTimeout)
+			require.NotContains(t, page, ">follower<", "the only voter leads")
 			require.Contains(t, page, "<b>Next step:</b> Wait")
 			require.NotContains(t, page, "No majority")
 		}

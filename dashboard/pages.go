@@ -122,7 +122,7 @@ func (h *handler) loadCluster(ctx context.Context) clusterPage {
 		err = cmp.Or(errs[:]...)
 	}
 	hasQuorum := err == nil
-	if errors.Is(err, errNoID) { // the health already explains the wait
+	if errors.Is(err, errStarting) { // the health already explains the wait
 		err = nil
 	}
 	s, report := (*node.Node)(h.node).Diagnose()
@@ -175,8 +175,8 @@ func knownVoters(s quorumlock.Status) (all []quorumlock.Member) {
 	return all
 }
 
-// errNoID is each group's result of the quorum check while a replica with an empty data directory waits for its ID.
-var errNoID = errors.New("no replica id yet")
+// errStarting is each group's result of a quorum check that would only wait for its timeout.
+var errStarting = errors.New("still starting")
 
 // lacksID reports whether the node is a replica with an empty data directory, or an instance, that still waits for its
 // ID. Such a node knows no locks, and its calls would block.
@@ -184,8 +184,8 @@ func lacksID(s quorumlock.Status) bool { return s.ReplicaID == 0 && s.Err == nil
 
 // checkQuorum returns one result per Raft group: nil if a quorum of that group responded.
 func (h *handler) checkQuorum(ctx context.Context) []error {
-	if s := h.node.Status(); lacksID(s) {
-		return slices.Repeat([]error{errNoID}, len(s.Groups))
+	if s, inGrace := h.status(); lacksID(s) || inGrace {
+		return slices.Repeat([]error{errStarting}, len(s.Groups))
 	}
 	return h.node.Admin().CheckQuorum(ctx)
 }

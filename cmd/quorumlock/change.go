@@ -253,12 +253,16 @@ func formatRole(c api.Cluster, m api.Member) string {
 	switch {
 	case m.Reachable != nil && !*m.Reachable:
 		return "unreachable"
+	case m.Replica == 0 && m.Reachable == nil:
+		return "unknown"
 	case m.Replica == 0:
 		return "client"
 	case len(m.Leads) > 0 && len(c.Groups) > 1:
 		return "leader of " + strings.Trim(fmt.Sprint(m.Leads), "[]")
 	case len(m.Leads) > 0:
 		return "leader"
+	case m.Voting && len(c.Instances) > 0 && !c.Ready: // it may lead
+		return "voter"
 	case m.Voting:
 		return "follower"
 	case m.NonVoting: // configured to stay a non-voter, unlike a new replica that is still catching up

@@ -99,6 +99,9 @@ func TestInstancesAppearByHostName(t *testing.T) {
 }
 
 func TestStatusOmitsWhatAProcessDoesNotKnow(t *testing.T) {
+	waiting := api.Cluster{Instances: []api.Member{{}, {Replica: 1, Voting: true}}}
+	require.Equal(t, "unknown", formatRole(waiting, waiting.Instances[0]))
+	require.Equal(t, "voter", formatRole(waiting, waiting.Instances[1]))
 	require.Equal(t, "-\t-\t-\t-\t-", formatGroup(api.Group{Token: "0"}))
 	require.Equal(t, "1\t20\t30\t0\t4", formatGroup(api.Group{Leader: 1, Term: 20, Applied: 30, Token: "4"}))
 }

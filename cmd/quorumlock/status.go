@@ -102,8 +102,8 @@ func formatStatus(all []replicaStatus) string {
 	text += formatWarnings("different clusters: ", otherClusterWarnings(all))
 	text += formatWarnings("" /* prefix */, statusWarnings(all))
 	text += formatNextSteps(all)
-	if best.Voters == 1 && len(best.Instances) > 1 {
-		text += fmt.Sprintf("note: only 1 of %d instances votes, so its crash interrupts all locks. It takes 3 running instances to tolerate one\n", len(best.Instances))
+	if best.Ready && best.Voters == 1 && len(best.Instances) > 1 {
+		text += fmt.Sprintf("note: only 1 of %d instances votes, so its crash interrupts all locks. Three vote once three have run for a minute\n", len(best.Instances))
 	}
 	if len(best.Instances) > 0 {
 		text += "\n" + formatMembers(best, 0 /* nameColumn */)
