@@ -163,7 +163,7 @@ func (h *handler) route(resp *responder, name string) error {
 	case isStaticFile(name):
 		h.serveStatic(resp.w, resp.r, name)
 	case !pagesServedBeforeID[name] && lacksID(h.node.Status()):
-		return &httpError{http.StatusServiceUnavailable, "Nothing to show yet: " + h.node.Status().Health.Summary + "."}
+		return &httpError{http.StatusServiceUnavailable, "This process has no id yet: " + h.node.Status().Health.Summary + "."}
 	case isPage:
 		return h.servePage(resp, p)
 	default:

@@ -2,6 +2,7 @@ package discovery_test
 
 import (
 	"fmt"
+	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,7 +26,7 @@ func TestHealthThroughAnOutage(t *testing.T) {
 		d, log := testcluster.New(t, testcluster.Discover(0)), new(testenv.Lines)
 		for i := range 3 {
 			in := d.Schedule()
-			in.Options.Host, in.Options.Logger = fmt.Sprint("web-", i), log.Logger()
+			in.Options.Host, in.Options.Logger = fmt.Sprint("web-", i), slog.New(slog.NewTextHandler(log, nil))
 			in.Start()
 		}
 		d.AwaitHealthy(time.Minute)
