@@ -112,6 +112,7 @@ func New(cfg Config) (*Instance, error) {
 	in.list.rooted, in.clocks.compared = make(map[string]bool), make(chan struct{})
 	hostname, _ := os.Hostname() // without one, the address names the instance
 	in.label.Host, in.names.byAddress = cmp.Or(cfg.Engine.Host, hostname), make(map[string]label)
+	in.tableTimeout.MaxFactor = 4 // a page has other reads to make
 	in.list.maxAge = in.Discovery.AnswerAge
 	in.cfg.Engine.Schedule = &in.schedule
 	in.lookUpAsListed()

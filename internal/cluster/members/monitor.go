@@ -105,10 +105,11 @@ func (m *Monitor) poll() health.Report {
 
 // observe may block on the disk. Its callers, such as Voters and NoQuorum, must not hold m.Mu.
 func (m *Monitor) observe() health.Observation {
-	manager, now := m.local.Manager, m.Clock.Now().Round(0)
+	manager, peers := m.local.Manager, m.local.Observation()
+	now := m.Clock.Now().Round(0) // after the call that may block
 	p := &health.Replica{
 		ID: m.ReplicaID(), Address: m.address, Dir: m.dir, Uptime: m.Uptime(), ElectionTimeout: m.ElectionTimeout, NameOf: m.NameOfReplica,
-		Observation: m.local.Observation(), ObservedAt: now, Lag: m.Delays.lag(),
+		Observation: peers, ObservedAt: now, Lag: m.Delays.lag(),
 		ReadStall: m.probe.timeStarvedOfCPU(), Wait: m.notReadyReason.Load(), Lost: m.lost.Load(),
 	}
 	if left := m.local.GraceLeft(); left > 0 && manager.AllGroupsInContact() {
