@@ -19,7 +19,7 @@ import (
 var sortKeys = map[string]func(*quorumlock.LockInfo) int64{
 	"wait": func(l *quorumlock.LockInfo) int64 {
 		if !isContended(l) {
-			return math.MaxInt64
+			return math.MaxInt64 - int64(len(l.Waiters)) // standbys come before no waiters at all
 		}
 		return waitingSince(l).UnixMilli()
 	},

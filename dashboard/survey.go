@@ -158,7 +158,8 @@ func isElection(info *quorumlock.LockInfo) bool {
 
 // isStandby reports whether the waiters of a lock only stand by to take over, as those of an election or a job do.
 func isStandby(info *quorumlock.LockInfo) bool {
-	return isElection(info) || strings.HasSuffix(info.Name, cron.LockSuffix)
+	onlyCandidatesWait := !slices.ContainsFunc(info.Waiters, func(w quorumlock.Waiter) bool { return w.Value == "" })
+	return isElection(info) && onlyCandidatesWait || strings.HasSuffix(info.Name, cron.LockSuffix)
 }
 
 func isContended(info *quorumlock.LockInfo) bool { return len(info.Waiters) > 0 && !isStandby(info) }

@@ -110,3 +110,13 @@ func TestStandbysAreNoContention(t *testing.T) {
 		require.Equal(t, "Contention 33", charts[2].Title+" "+charts[2].Max, "one request has queued for three grants")
 	})
 }
+
+func TestOnlyCandidatesAreStandbys(t *testing.T) {
+	idle := quorumlock.LockInfo{Holders: []quorumlock.Holder{{Value: "request 42"}}}
+	election, contended := idle, idle
+	election.Waiters = []quorumlock.Waiter{{Value: "web-2"}}
+	contended.Waiters = []quorumlock.Waiter{{Value: "web-2", Since: time.Now()}, {Since: time.Now()}}
+	require.False(t, isContended(&election))
+	require.True(t, isContended(&contended))
+	require.IsIncreasing(t, []int64{sortKeys["wait"](&contended), sortKeys["wait"](&election), sortKeys["wait"](&idle)})
+}
