@@ -208,6 +208,7 @@ func (t *tool) showMembers(ctx context.Context) error {
 	if err := t.readMembers(ctx, &c); err != nil {
 		return err
 	}
+	c.Instances = slices.DeleteFunc(c.Instances, func(m api.Member) bool { return m.Replica == 0 })
 	table := formatMembers(c, 9 /* nameColumn: scripts count the released columns */)
 	return t.printResult(c.Members, table+formatWarnings("" /* prefix */, c.Warnings))
 }

@@ -102,8 +102,9 @@ func TestStatusOmitsWhatAProcessDoesNotKnow(t *testing.T) {
 	waiting := api.Cluster{Instances: []api.Member{{}, {Replica: 1, Voting: true}}}
 	require.Equal(t, "unknown", formatRole(waiting, waiting.Instances[0]))
 	require.Equal(t, "voter", formatRole(waiting, waiting.Instances[1]))
-	require.Equal(t, "-\t-\t-\t-\t-", formatGroup(api.Group{Token: "0"}))
-	require.Equal(t, "1\t20\t30\t0\t4", formatGroup(api.Group{Leader: 1, Term: 20, Applied: 30, Token: "4"}))
+	require.Equal(t, "0\t0\t0\t0\t0", formatGroup(api.Group{Token: "0"}, false), "as released")
+	require.Equal(t, "-\t-\t-\t-\t-", formatGroup(api.Group{Token: "0"}, true))
+	require.Equal(t, "1\t20\t30\t0\t4", formatGroup(api.Group{Leader: 1, Term: 20, Applied: 30, Token: "4"}, true))
 }
 
 func TestRunKeepsItsLeaseWithinTheGracePeriodOfInstances(t *testing.T) {

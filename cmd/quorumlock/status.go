@@ -85,11 +85,11 @@ func formatStatus(all []replicaStatus) string {
 		switch {
 		case lacksID(s.Cluster):
 		case len(s.Groups) == 1:
-			row += "\t" + formatGroup(s.Groups[0])
+			row += "\t" + formatGroup(s.Groups[0], s.Instance)
 		default:
 			row += strings.Repeat("\tbelow", 5)
 			for i, g := range s.Groups {
-				groups = append(groups, formatCells(s.URL, i, formatQuorum(g))+"\t"+formatGroup(g))
+				groups = append(groups, formatCells(s.URL, i, formatQuorum(g))+"\t"+formatGroup(g, s.Instance))
 			}
 		}
 		rows = append(rows, row)
@@ -127,8 +127,11 @@ func viewRank(c *api.Cluster) (rank int) {
 	return rank
 }
 
-// formatGroup returns the cells for a Raft group. It leaves out what the process does not know.
-func formatGroup(g api.Group) string {
+// formatGroup returns the cells for a Raft group. It leaves out what an instance does not know.
+func formatGroup(g api.Group, isInstance bool) string {
+	if !isInstance {
+		return formatCells(g.Leader, g.Term, g.Applied, g.Locks, g.Token)
+	}
 	state := formatCells("", "", "")
 	if g.Applied != 0 {
 		state = formatCells(g.Applied, g.Locks, g.Token)
