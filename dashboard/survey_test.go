@@ -100,7 +100,7 @@ func TestStandbysAreNoContention(t *testing.T) {
 		take(t, nodes[0], "job#singleton")
 		take(t, nodes[0], "work")
 		for _, name := range []string{"early", "late", "job#singleton", "work"} {
-			queue(t, nodes[1], name)
+			queue(t, nodes[1], name, quorumlock.Value(map[string]string{"early": "b", "late": "b"}[name]))
 			require.Equal(t, name == "work", strings.Contains(get(h, "/lock?name="+url.QueryEscape(name)).Body.String(), "contended"), name)
 		}
 		require.Equal(t, []string{"work"}, namesOf(decoded[api.Overview](t, get(h, "/cluster.json")).Contended))
