@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
 // addDashboardFlags registers the flags shared by the commands that query a dashboard, unless they are already
@@ -171,11 +172,10 @@ func (t *tool) lock() func(context.Context, []string) error {
 			tier = ", in the fast tier (not replicated)"
 		}
 		text := fmt.Sprintf("%s %s, %d waiting%s\n", shellQuote(l.Name), state, l.WaiterCount, tier)
-		if len(rows) == 0 && !t.json {
-			fmt.Fprint(t.out, text)
-			return nil
+		if len(rows) > 0 {
+			text += formatTable("\tOWNER\tSESSION\tPROCESS\tMODE\tTOKEN\tAGE", rows...)
 		}
-		return t.printResult(l, text+formatTable("\tOWNER\tSESSION\tPROCESS\tMODE\tTOKEN\tAGE", rows...))
+		return t.printResult(l, text)
 	}
 }
 
