@@ -3,7 +3,9 @@ package node
 import (
 	"context"
 	"errors"
+	"time"
 
+	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/client"
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/fast"
@@ -67,4 +69,51 @@ func (c *Client) addStatus(s *locktype.Status) health.Report {
 func (c *Client) addStats(s *locktype.Stats) {
 	c.AddStats(s)
 	c.fast.AddStats(s)
+}
+
+// noLockService stands in for the lock service, which serves clients in other languages. It rejects every call, since
+// only a replica can provide that service.
+//
+// It implements link.NumberedHosting, the interface of that service, in which the replica hosts sessions for its
+// callers. OpenNumbered opens a session whose caller numbers each claim (lock request). Renew, AcquireClaim and
+// ReleaseClaim are the variants of KeepAlive, Acquire and Release that support such sessions. Page lists locks, one
+// page at a time.
+type noLockService struct{ err error }
+
+func (s noLockService) Open(context.Context, string, time.Duration) (string, time.Duration, error) {
+	return "", 0, s.err
+}
+
+func (s noLockService) OpenNumbered(context.Context, string, time.Duration) (string, time.Duration, error) {
+	return "", 0, s.err
+}
+
+func (s noLockService) KeepAlive(context.Context, string) (time.Duration, error) {
+	return 0, s.err
+}
+
+func (s noLockService) Renew(context.Context, string) (time.Duration, []link.Claim, error) {
+	return 0, nil, s.err
+}
+
+func (s noLockService) Acquire(context.Context, string, string, time.Duration, any) (link.Grant, error) {
+	return link.Grant{}, s.err
+}
+
+func (s noLockService) AcquireClaim(context.Context, string, link.Claim, time.Duration, any) (link.Grant, error) {
+	return link.Grant{}, s.err
+}
+
+func (s noLockService) Release(context.Context, string, string, fencing.Token) error {
+	return s.err
+}
+
+func (s noLockService) ReleaseClaim(context.Context, string, link.Claim, fencing.Token) error {
+	return s.err
+}
+
+func (s noLockService) Close(context.Context, string) error { return s.err }
+
+func (s noLockService) Page(context.Context, string, string) (any, error) {
+	return nil, s.err
 }

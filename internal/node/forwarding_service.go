@@ -18,8 +18,6 @@ import (
 
 // A forwardingService is the lock service of an instance without a replica. It passes each lease on unchanged.
 // docs/design/clients.md says which calls may be repeated.
-//
-// A client has no forwarder. There every call fails with ErrNotReplica, whatever its arguments.
 type forwardingService struct {
 	node   *Node
 	caller *link.Caller
@@ -55,9 +53,6 @@ func (s forwardingService) Acquire(ctx context.Context, id, name string, wait ti
 }
 
 func (s forwardingService) AcquireClaim(ctx context.Context, id string, c link.Claim, wait time.Duration, options any) (link.Grant, error) {
-	if s.node.forwarder == nil {
-		return link.Grant{}, errs.ErrNotReplica
-	}
 	args, err := s.node.manager.CheckAcquire(ctx, []string{c.Name}, options.([]session.AcquireOption))
 	if err != nil {
 		return link.Grant{}, err
@@ -75,9 +70,6 @@ func (s forwardingService) Release(ctx context.Context, id, name string, token f
 }
 
 func (s forwardingService) ReleaseClaim(ctx context.Context, id string, c link.Claim, token fencing.Token) error {
-	if s.node.forwarder == nil {
-		return errs.ErrNotReplica
-	}
 	if err := check.ContextAndName(ctx, c.Name); err != nil {
 		return err
 	}
@@ -87,16 +79,10 @@ func (s forwardingService) ReleaseClaim(ctx context.Context, id string, c link.C
 
 // Page reads through the instance's own client, as Describe and Watch do.
 func (s forwardingService) Page(ctx context.Context, prefix, after string) (any, error) {
-	if s.node.forwarder == nil {
-		return nil, errs.ErrNotReplica
-	}
 	return lockservice.Page(ctx, s.node.reader, prefix, after)
 }
 
 func (s forwardingService) forward(ctx context.Context, retry discovery.Retry, request serviceRequest) (r serviceResponse, err error) {
-	if s.node.forwarder == nil {
-		return r, errs.ErrNotReplica
-	}
 	request.CallerName, request.CallerHost, request.MaxClients = []byte(s.caller.Name), s.caller.Host, s.caller.MaxClients
 	request.Quotas, _ = s.caller.Quotas.([]locktype.Quota)
 	arrived := s.node.manager.LeaseClock()

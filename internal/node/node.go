@@ -185,8 +185,9 @@ func (n *Node) LockService(caller *link.Caller) link.NumberedHosting {
 		if h := role.hosted(); h != nil && (h.local.Manager.IsReady() || !n.manager.IsReady()) {
 			return guardedService{h.Service.Hosting(caller), role.discovery.MayServe}
 		}
+		return forwardingService{n, caller}
 	}
-	return forwardingService{n, caller}
+	return noLockService{errs.ErrNotReplica}
 }
 
 // A Config has the options that replicas and clients share, with their defaults filled in.
