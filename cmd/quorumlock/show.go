@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock/dashboard/api"
-	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
 // addDashboardFlags registers the flags shared by the commands that query a dashboard, unless they are already
