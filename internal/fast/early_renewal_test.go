@@ -22,8 +22,8 @@ type laggingHost struct {
 	lag *atomic.Int64
 }
 
-func (h laggingHost) RoundTrip(int) time.Duration { return time.Duration(h.lag.Load()) }
-func (h laggingHost) Group(i int) raft.Engine     { return laggingEngine{h.Host.Group(i), h} }
+func (e laggingEngine) RoundTrip() time.Duration { return time.Duration(e.host.lag.Load()) }
+func (h laggingHost) Group(i int) raft.Engine    { return laggingEngine{h.Host.Group(i), h} }
 
 type laggingEngine struct {
 	raft.Engine
@@ -31,7 +31,7 @@ type laggingEngine struct {
 }
 
 func (e laggingEngine) Propose(ctx context.Context, entry []byte) error {
-	lag := e.host.RoundTrip(0)
+	lag := e.RoundTrip()
 	if lag == 0 {
 		return e.Engine.Propose(ctx, entry)
 	}

@@ -26,7 +26,7 @@ type longPathHost struct {
 	loseNext *atomic.Bool
 }
 
-func (h longPathHost) RoundTrip(int) time.Duration { return pathRoundTrip }
+func (longPathEngine) RoundTrip() time.Duration { return pathRoundTrip }
 
 func (h longPathHost) Group(i int) raft.Engine { return longPathEngine{h.Host.Group(i), h.loseNext} }
 

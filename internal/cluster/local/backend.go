@@ -45,7 +45,12 @@ func (ls *State) InContact(group int) bool {
 }
 
 // RoundTrip returns the estimated round-trip time of a group's log.
-func (ls *State) RoundTrip(group int) time.Duration { return ls.logs.RoundTrip(group) }
+func (ls *State) RoundTrip(group int) time.Duration {
+	if log := ls.logs.Log(group); log != nil {
+		return log.RoundTrip()
+	}
+	return 0
+}
 
 // NoQuorum builds the error for a call that found no quorum: ErrNoQuorum, annotated with the unreachable replicas.
 func (ls *State) NoQuorum() error { return ls.hooks.NoQuorum() }

@@ -3,7 +3,6 @@ package local
 import (
 	"context"
 	"sync/atomic"
-	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -133,13 +132,6 @@ func (a *attachedHost) Log(group int) raft.Log {
 		return host.Group(group)
 	}
 	return nil
-}
-
-func (a *attachedHost) RoundTrip(group int) time.Duration {
-	if host := a.get(); host != nil {
-		return host.RoundTrip(group)
-	}
-	return 0
 }
 
 func (a *attachedHost) Close() error {

@@ -2,7 +2,6 @@ package local
 
 import (
 	"crypto/rand"
-	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -36,8 +35,6 @@ type State struct {
 type Logs interface {
 	// Log returns the log of a group, or nil if it has not started.
 	Log(group int) raft.Log
-	// RoundTrip returns the estimated round-trip time of a group, as raft.Host does.
-	RoundTrip(group int) time.Duration
 	// Close stops all logs.
 	Close() error
 }

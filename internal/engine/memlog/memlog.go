@@ -93,7 +93,7 @@ func (l *Log) InContact() bool { return true }
 func (l *Log) Log(int) raft.Log { return l }
 
 // RoundTrip returns 0, since no entry leaves the process.
-func (l *Log) RoundTrip(int) time.Duration { return 0 }
+func (l *Log) RoundTrip() time.Duration { return 0 }
 
 // Close pauses the log, which has no resources to release.
 func (l *Log) Close() error {

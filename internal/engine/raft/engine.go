@@ -30,6 +30,9 @@ type Log interface {
 	// InContact reports whether, within the last election timeout, this replica has heard from the leader or, as the
 	// leader, from a quorum. Like Leader, it is a hint.
 	InContact() bool
+
+	// RoundTrip returns the measured round trip to the leader, or from the leader to a quorum, or 0 if it is unknown.
+	RoundTrip() time.Duration
 }
 
 // An Engine is the Log of a Raft group, with its leadership and membership.
@@ -95,10 +98,6 @@ type Host interface {
 
 	// Lag returns what delays the replicas. It never blocks, and also works during Close.
 	Lag() Lag
-
-	// RoundTrip returns the measured round trip to a group's leader, or from the leader to a quorum. It is a hint, and
-	// 0 if unknown.
-	RoundTrip(group int) time.Duration
 
 	// ReportDelays sends this replica's measured CPU scheduling and disk latencies to its peers. It does not block. A
 	// report may be lost, so the caller must repeat it periodically.

@@ -33,9 +33,6 @@ func (r *Replica) Lag() raft.Lag {
 	return raft.Lag{PendingWrite: pending, AwaitsSnapshot: r.transport.snapshotNotices.keepArriving(r.electionTimeout), Delays: r.delays.all()}
 }
 
-// RoundTrip implements raft.Host.
-func (r *Replica) RoundTrip(group int) time.Duration { return r.shards[group].roundTrip() }
-
 func (r *Replica) addresses() map[uint64]string {
 	all := make(map[uint64]string)
 	for _, id := range slices.Concat(sortedIDs(r.registry.store.Addresses()), r.otherInitialMembers()) {

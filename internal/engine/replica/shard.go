@@ -103,7 +103,7 @@ func (s *shard) barrierTimeout() time.Duration {
 func (s *shard) Barrier(ctx context.Context) error { return s.reads.do(ctx) }
 
 // readOverdue returns the time after which a ReadIndex request is presumed lost.
-func (s *shard) readOverdue() time.Duration { return s.r.electionTimeout/8 + 2*s.roundTrip() }
+func (s *shard) readOverdue() time.Duration { return s.r.electionTimeout/8 + 2*s.RoundTrip() }
 
 // readIndex makes one ReadIndex request, and waits until its index is applied.
 func (s *shard) readIndex(ctx context.Context) error {
@@ -272,9 +272,9 @@ func (s *shard) InContact() bool {
 	return 2*inContact > len(voters)
 }
 
-// roundTrip returns the round-trip time to the leader or, on the leader, to a quorum. Slow and dead followers do not
+// RoundTrip returns the round-trip time to the leader or, on the leader, to a quorum. Slow and dead followers do not
 // count, since no commit waits for them.
-func (s *shard) roundTrip() time.Duration {
+func (s *shard) RoundTrip() time.Duration {
 	r := s.r
 	if leader := s.presumedLeader(); leader != r.id {
 		return r.peers.RoundTrip(leader)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"sync"
-	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
@@ -64,8 +63,6 @@ func (p *peers) Removed(id uint64) (yes bool) {
 	p.note(func(p *peers) { yes = p.left[id] == p.groups })
 	return yes
 }
-
-func (h host) RoundTrip(int) time.Duration { return 0 }
 
 // DeclineLeadership has nothing to wait for: a transfer takes no time.
 func (h host) DeclineLeadership(context.Context) {}

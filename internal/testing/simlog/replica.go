@@ -396,3 +396,6 @@ func (r *Replica) restore(snapshot []byte, n int) {
 	r.applied = n
 	r.sim.changed.broadcast()
 }
+
+// RoundTrip is unknown, since a simulated log measures none.
+func (*Replica) RoundTrip() time.Duration { return 0 }
