@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
 // A Conn is one end of a connection between two replicas. Messages normally flow from the dialer to the accepting end,
@@ -64,14 +66,7 @@ func (c *Conn) Close() {
 	})
 }
 
-func (c *Conn) isClosed() bool {
-	select {
-	case <-c.closed:
-		return true
-	default:
-		return false
-	}
-}
+func (c *Conn) isClosed() bool { return proc.IsClosed(c.closed) }
 
 // Shutdown closes the connection once the receiver has handled all messages, or ctx is done. After a plain Close, the
 // receiver's next keepalive would reset the connection and discard undelivered data. No other acknowledgment may be
@@ -148,10 +143,7 @@ func (c *Conn) readAcks() {
 		case kindKeepalive:
 			c.handleKeepalive(payload)
 		case kindAck:
-			select {
-			case c.acks <- struct{}{}:
-			default: // unsolicited acknowledgment
-			}
+			proc.Signal(c.acks) // drops an unsolicited acknowledgment
 		}
 	}
 }

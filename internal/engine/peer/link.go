@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
 const (
@@ -130,12 +131,10 @@ func (l *Link) startDial() {
 // collect takes the result of the dial if it has ended, and reports whether there is a connection now.
 func (l *Link) collect() bool {
 	d := l.dial
-	select {
-	case <-d.done:
-		l.dial = nil
-	default:
+	if !proc.IsClosed(d.done) {
 		return false
 	}
+	l.dial = nil
 	if d.err == nil {
 		l.conn, l.backoffCtx = d.conn, nil
 		l.backoff.Reset()

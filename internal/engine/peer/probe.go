@@ -72,7 +72,7 @@ func (t *Transport) Announce(replicas []uint64, addressBook Route) {
 	t.spawn(func() {
 		delays := backoff.Exponential{Min: minAnnounceBackoff, Max: maxAnnounceBackoff}
 		for {
-			changed := t.cfg.Store.changeSignal()
+			changed := t.cfg.Store.changed.Wait()
 			missing := t.notAcceptedBy(t.cfg.Store.withKnownPeers(replicas))
 			var retry <-chan time.Time
 			if len(missing) > 0 {

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
 // A Store is a replica's durable record of its peers: their disk IDs (which identify data directories), latest boots
@@ -23,7 +25,7 @@ type Store struct {
 	mu      sync.Mutex
 	records map[uint64]peerState
 	removed map[uint64]bool // replicas that were removed from the cluster; they have no record
-	changed chan struct{}   // closed and replaced when the set of peers or an address changes
+	changed proc.Broadcast  // notified when the set of peers or an address changes
 
 	conflicts     map[uint64]diskConflict           // replica IDs that were seen with two disks, and that the Raft log has not bound to either yet
 	bindings      atomic.Pointer[map[uint64]DiskID] // disk ID that the Raft log binds to each replica ID; written under mu
@@ -83,7 +85,7 @@ func CreateStore(path string) (*Store, error) {
 }
 
 func newStore(path string) *Store {
-	s := &Store{path: path, records: make(map[uint64]peerState), removed: make(map[uint64]bool), changed: make(chan struct{}),
+	s := &Store{path: path, records: make(map[uint64]peerState), removed: make(map[uint64]bool),
 		bootHistories: make(map[uint64]BootHistory), conflicts: make(map[uint64]diskConflict)}
 	s.bindings.Store(&map[uint64]DiskID{})
 	return s
@@ -256,18 +258,10 @@ func (s *Store) updateLocked(change func(records map[uint64]peerState, removed m
 	}
 	sameAddress := func(a, b peerState) bool { return a.address == b.address }
 	if !maps.EqualFunc(records, s.records, sameAddress) {
-		close(s.changed)
-		s.changed = make(chan struct{})
+		s.changed.Notify()
 	}
 	s.records, s.removed = records, removed
 	return nil
-}
-
-// changeSignal returns a channel that is closed when the set of peers or one of their addresses next changes.
-func (s *Store) changeSignal() <-chan struct{} {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.changed
 }
 
 // admit checks a hello against the store and persists the new information in it. It returns:

@@ -34,7 +34,7 @@ var mayImport = map[string][]string{
 	"internal/engine/raft":    {},
 	"internal/engine/raftlog": {},
 	"internal/engine/memlog":  {"internal/engine/raft"},
-	"internal/engine/peer":    {"internal/engine/raft", "internal/pkg/backoff", "internal/pkg/hostport", "internal/typed"},
+	"internal/engine/peer":    {"internal/engine/raft", "internal/pkg/backoff", "internal/pkg/hostport", "internal/pkg/proc", "internal/typed"},
 	"internal/engine/datadir": {"internal/engine/peer", "internal/engine/raft", "internal/engine/raftlog", "internal/pkg/errs", "internal/pkg/hostport"},
 	"internal/engine/join":    {"internal/engine/datadir", "internal/engine/peer", "internal/engine/raft", "internal/pkg/hostport"},
 	"internal/engine/filter":  {"internal/engine/raft"},
