@@ -167,7 +167,7 @@ func (c *Conn) closeLink() {
 // (a new ID, without the old sessions) if the server no longer knows the client by its old ID.
 func (c *Conn) serveLink(l establishedLink) {
 	m, stream, replica := c.manager, l.stream, l.welcome.Replica
-	m.LogAbout(replica).Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelInfo), "linked to a replica")
+	m.Log.Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelInfo), "linked to a replica", "replica", replica)
 	if client := l.welcome.Client; client != m.ID() || c.sessionsLost {
 		c.sessionsLost = false
 		c.log.Warn("the cluster has forgotten this client: starting a new incarnation", "client", client.Replica)
@@ -186,7 +186,7 @@ func (c *Conn) serveLink(l establishedLink) {
 		c.setLink(nil)
 		stream.Close()
 		if m.Ctx.Err() == nil {
-			m.LogAbout(replica).Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelInfo), "link to a replica ended", "err", err)
+			m.Log.Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelInfo), "link to a replica ended", "replica", replica, "err", err)
 			m.CountBrokenLink()
 		}
 		// The link may have ended within serve, whose caller must not wait for the next.

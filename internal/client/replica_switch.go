@@ -60,7 +60,7 @@ func (c *Client) switchReplica(stream link.Stream, dial link.Dial, dialTimeout t
 		next.Close()
 		return false
 	}
-	m.LogAbout(c.linkedReplica()).Info(message)
+	m.Log.Info(message, "replica", c.linkedReplica())
 	stream.Close()
 	m.Sleep(m.ElectionTimeout)
 	if s.next.CompareAndSwap(&next, nil) { // unused: the link had already ended, or the client has closed

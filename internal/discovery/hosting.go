@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"log/slog"
 	"maps"
 	"net"
 	"slices"
@@ -158,7 +157,7 @@ func (in *Instance) hostLocked(id uint64, useDir useFunc, configure func(*Replic
 	e.Cluster += "/" + c.ID // replicas of different foundings reject each other
 	e.ReplicaID, e.Address, e.Restore, e.RememberedIDs = id, in.address, "", members.RememberedIDs
 	e.NetListen = func(string) (net.Listener, error) { return in.transport.Load().Share(), nil }
-	e.Logger = slog.New(replicaLogHandler{in.Log.Handler(), &h.muted, in.NameOfReplica})
+	e.Logger = in.NamingLogger(&h.muted)
 	configure(&cfg)
 	in.hosted = h
 	in.revision++

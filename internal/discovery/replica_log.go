@@ -6,7 +6,11 @@ import (
 	"sync/atomic"
 )
 
-// A replicaLogHandler names the instances in the log of a hosted replica. It drops all records once muted is set.
+// NamingLogger returns a logger that adds the instance's name to each record about a replica. It is silent once muted is set.
+func (in *Instance) NamingLogger(muted *atomic.Bool) *slog.Logger {
+	return slog.New(replicaLogHandler{in.Log.Handler(), muted, in.NameOfReplica})
+}
+
 type replicaLogHandler struct {
 	slog.Handler
 	muted  *atomic.Bool

@@ -3,7 +3,6 @@ package proc
 import (
 	"cmp"
 	"context"
-	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -166,11 +165,3 @@ func (e *Env) TrackGoroutine() bool {
 
 // logFlushTimeout bounds the wait for a slow logger at shutdown.
 const logFlushTimeout = time.Second
-
-// LogAbout returns the logger for a record about a replica.
-func (e *Env) LogAbout(replica uint64) *slog.Logger {
-	if e.NameOfReplica == nil {
-		return e.Log.With("replica", replica)
-	}
-	return e.Log.With("replica", replica, "instance", e.NameOfReplica(replica))
-}
