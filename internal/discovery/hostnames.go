@@ -26,9 +26,9 @@ type namedAddress struct {
 	address string
 }
 
-// clean makes a label from another process printable, and bounds its size.
+// clean bounds the size of a label from another process.
 func (l label) clean() label {
-	return label{fmt.Sprintf("%.255s", peer.Printable(l.Host)), fmt.Sprintf("%.32s", l.Key)}
+	return label{l.Host[:min(len(l.Host), 255)], l.Key[:min(len(l.Key), 32)]}
 }
 
 // at names the instance in a message. It includes the address, since the instances on one machine share a hostname.
@@ -36,7 +36,7 @@ func (l label) at(address string) string {
 	if l.Host == "" {
 		return peer.Printable(address)
 	}
-	return fmt.Sprintf("%s (%s)", l.clean().Host, peer.Printable(address))
+	return peer.Printable(fmt.Sprintf("%s (%s)", l.clean().Host, address))
 }
 
 // nameOf names the instance at address in a message. The caller may hold any lock.

@@ -31,5 +31,5 @@ func TestNamesAreBounded(t *testing.T) {
 	require.Len(t, in.names.byReplica[last].Host, 255)
 	require.Equal(t, addr(3), in.nameOf(addr(3)))
 	in.refreshNamesLocked()
-	require.Equal(t, map[string]label{addr(1): {Host: `a\nb`}}, in.names.byAddress)
+	require.Equal(t, map[string]label{addr(1): {Host: "a\nb"}}, in.names.byAddress)
 }
