@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 )
@@ -45,7 +46,9 @@ func (w *realPlatform) tryReads(ctx context.Context, r *Run, node *quorumlock.No
 	var reads sync.WaitGroup
 	errs := make([]error, w.Groups)
 	for group := range errs {
-		reads.Go(func() { errs[group] = probe.Engine(node, group).Barrier(ctx) })
+		if errs[group] = raft.ErrDropped; probe.Host(node) != nil {
+			reads.Go(func() { errs[group] = probe.Engine(node, group).Barrier(ctx) })
+		}
 	}
 	reads.Wait()
 	w.note(func() {
@@ -93,6 +96,9 @@ func stopped(failure error, on *disk) string {
 
 // foreign says what a replica has recorded of another cluster.
 func (w *realPlatform) foreign(node *quorumlock.Node, on *disk) (record string) {
+	if probe.Host(node) == nil { // it has no ID yet
+		return ""
+	}
 	seen, paired := probe.Host(node).DiskIDs()
 	w.note(func() {
 		for _, storages := range []map[uint64][16]byte{seen, paired} {

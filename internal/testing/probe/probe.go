@@ -16,10 +16,10 @@ import (
 // Parts are the roles of a node. The tests of a role hand them to what its export_test.go has.
 func Parts(n *quorumlock.Node) node.Parts { return (*node.Node)(n).Parts() }
 
-// Engine is the engine of one of a node's groups.
+// Engine is the engine of one of a node's groups. The node must have a Host.
 func Engine(n *quorumlock.Node, group int) raft.Engine { return Parts(n).Local.Engine(group) }
 
-// Host is what a node's engines run in.
+// Host is what a node's engines run in, or nil while the node waits for its ID.
 func Host(n *quorumlock.Node) raft.Host { return Parts(n).Local.Host() }
 
 // View calls f with the state of a group, which does not change meanwhile.

@@ -4,6 +4,7 @@ package proctest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -46,6 +47,9 @@ func (w trapWriter) Write(line []byte) (int, error) {
 }
 
 func (c *child) groups(ctx context.Context, a *answer) error {
+	if probe.Host(c.n) == nil {
+		return errors.New("the replica has no ID yet")
+	}
 	for group := range c.n.Status().Groups {
 		m, err := probe.Engine(c.n, group).Membership(context.WithoutCancel(ctx)) // without a deadline, it soon gives up on a lost answer
 		if err != nil {

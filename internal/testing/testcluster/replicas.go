@@ -72,7 +72,7 @@ func (c *Cluster) RoleIDs() (leader uint64, followers []uint64) {
 	testenv.Eventually(c.T, "one leader for all", func() bool {
 		running, seen := c.ByID(), make(map[uint64]bool)
 		for _, n := range running {
-			leader, _ = probe.Engine(n, 0).Leader()
+			leader, _ = probe.Parts(n).Local.Leader(0)
 			seen[leader] = true
 		}
 		return len(seen) == 1 && running[leader] != nil
