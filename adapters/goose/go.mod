@@ -3,7 +3,7 @@ module github.com/quorumlock/quorumlock/adapters/goose
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorumlock v0.0.0-20270101200722-776924678aa3
+	github.com/quorumlock/quorumlock v0.0.0-20270101202442-aa0db2b2b66c
 	github.com/stretchr/testify v1.12.1
 )
 
