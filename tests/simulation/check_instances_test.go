@@ -1,6 +1,9 @@
 package simulation
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // instanceChecks are the guarantees of identical instances. The other checks need the log of one cluster, or its fixed replicas.
 var instanceChecks = []namedCheck{
@@ -41,13 +44,24 @@ func (k *checker) gracefulChangesCostNoLock() {
 	for _, c := range k.Claims {
 		if c.Outcome == lost && !slices.ContainsFunc(k.Faults, func(f *Fault) bool {
 			isExcuse := slices.Contains(instanceFaults, f.Kind) || slices.Contains(deploymentFaults, f.Kind) ||
-				f.Kind == lastShutdown && k.kind(c) == kindClient
+				f.Kind == lastShutdown && k.kind(c) == kindClient || k.isolatesOnlyVoter(f, c.Until)
 			return isExcuse && f.From <= c.Until+k.Plan.Election/4 && // a term is polled
 				c.Until <= k.healthyAfter(f.To+detectionTime*k.Plan.Election)+k.Plan.atMost(k.Plan.TTL)
 		}) {
 			k.report("%v", c)
 		}
 	}
+}
+
+// isolatesOnlyVoter reports whether, by some moment, f has kept the list from the last instance for maxAnswerAge. That must
+// stop serving, since the list may have dropped it. Its last answer may be two election timeouts older than f.
+func (k *checker) isolatesOnlyVoter(f *Fault, by moment) bool {
+	by = min(by, f.To)
+	running := slices.DeleteFunc(slices.Clone(k.Lives), func(l *Life) bool {
+		return l.Kind != kindInstance || l.Begun > by || l.Ended != 0 && l.Ended <= by
+	})
+	givesNoAnswer := slices.ContainsFunc([]listFault{listFails, listEmpty, listHangs}, func(how listFault) bool { return strings.HasPrefix(f.Note, string(how)) })
+	return f.Kind == badList && givesNoAnswer && len(running) == 1 && by-f.From >= maxAnswerAge-2*k.Plan.Election
 }
 
 // promisesToSurvivors: while an instance runs, no founding shortens the Remaining, LockDelay or MinHold of its strict holds.

@@ -357,6 +357,19 @@ var badHistories = []struct {
 		s.fault(rollingUpdate, 2, 6)
 		return func() { s.fault(crashSome, 2, 3) }
 	}},
+	{"graceful changes cost no lock", "lost to a failing list beside another instance", func(s sketch) func() {
+		other := &Life{Name: "other", Kind: kindInstance}
+		s.Plan.Features, s.Lives = []feature{discovery}, append(s.Lives, other, &Life{Name: string(kindInstance), Kind: kindInstance})
+		s.hold(kindInstance, "a", 1, 1, 36).Outcome = lost
+		s.Faults = []*Fault{{Kind: badList, From: at(2), To: at(40), Note: string(listFails)}}
+		return func() { other.Ended = at(10) }
+	}},
+	{"graceful changes cost no lock", "lost to a list that fails briefly", func(s sketch) func() {
+		s.Plan.Features, s.Lives = []feature{discovery}, append(s.Lives, &Life{Name: string(kindInstance), Kind: kindInstance})
+		s.hold(kindInstance, "a", 1, 1, 36).Outcome = lost
+		s.Faults = []*Fault{{Kind: badList, From: at(20), To: at(40), Note: string(listFails)}}
+		return func() { s.Faults[0].From = at(2) }
+	}},
 	{"graceful changes cost no lock", "lost long after a crash", func(s sketch) func() {
 		s.Plan.Features, s.Polls = []feature{discovery}, []*Poll{{From: at(10), To: at(40)}}
 		s.hold(kindClient, "a", 1, 1, 30).Outcome = lost
