@@ -91,7 +91,7 @@ func (h *history) poll() (ok bool) {
 		d := h.sampleLocked(s, now, names)
 		d.latency = buckets(latencies.Counts).minus(h.lastLatencies.Counts)
 		rate = float64(d.grants+d.queuedAcquires) / d.duration.Seconds()
-		if !h.completeSince.IsZero() { // the counters include standbys, which matter little at a rate that stops the watch
+		if h.watching { // the counters include standbys, which matter little at a rate that stops the watch
 			d.queuedAcquires = h.contended
 		}
 		h.addSampleLocked(d)

@@ -108,6 +108,13 @@ func TestStandbysAreNoContention(t *testing.T) {
 		time.Sleep(pollInterval)
 		charts, _, _ := h.history.charts()
 		require.Equal(t, "Contention 33", charts[2].Title+" "+charts[2].Max, "one request has queued for three grants")
+
+		h.history.recordChange(quorumlock.Event{Kind: quorumlock.EventMissed})
+		take(t, nodes[0], "other#singleton")
+		queue(t, nodes[1], "other#singleton")
+		time.Sleep(pollInterval)
+		charts, _, _ = h.history.charts()
+		require.Equal(t, "33", charts[2].Max, "nor does a standby count while the watch is out of sync")
 	})
 }
 
