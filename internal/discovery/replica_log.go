@@ -4,6 +4,8 @@ import (
 	"context"
 	"log/slog"
 	"sync/atomic"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
 )
 
 // NamingLogger returns a logger that adds the instance's name to each record about a replica. It is silent once muted is set.
@@ -16,6 +18,10 @@ type replicaLogHandler struct {
 	muted  *atomic.Bool
 	nameOf func(replica uint64) string
 }
+
+var _ logqueue.Wrapper = replicaLogHandler{}
+
+func (h replicaLogHandler) QueuedHandler() slog.Handler { return h.Handler }
 
 func (h replicaLogHandler) Enabled(ctx context.Context, level slog.Level) bool {
 	return !h.muted.Load() && h.Handler.Enabled(ctx, level)

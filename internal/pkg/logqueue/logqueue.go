@@ -22,35 +22,54 @@ const Depth = 1024
 const disabledLevelTTL = time.Second
 
 // New returns a logger that passes its records to the handler of l in a background goroutine. Records keep their time,
-// source and order. The logger needs no closing. If l was itself returned by New, New returns l.
+// source and order. The logger needs no closing. If l already has a queue, New returns l.
 //
 // The handler's Enabled, WithAttrs and WithGroup methods also run in the background goroutine, Enabled once per record.
 // If the handler has a level disabled, the logger caches that for a second, during which its own Enabled returns false
 // without locking or calling the handler. A newly enabled level therefore takes effect within a second.
 func New(l *slog.Logger) *slog.Logger {
-	if _, ok := l.Handler().(*handler); ok {
+	if queueOf(l.Handler()) != nil {
 		return l
 	}
 	q := &queue{sink: l.Handler(), start: time.Now()}
 	return slog.New(&handler{queue: q, sink: q.sink})
 }
 
-// Flush waits until all queued records of l have been handled, or until the timeout. It does nothing unless l was
-// returned by New.
+// A Wrapper is a handler that never blocks, in front of the handler of a logger from New. Its logger has the same queue.
+type Wrapper interface{ QueuedHandler() slog.Handler }
+
+// queueOf returns the queue of h, or nil.
+func queueOf(h slog.Handler) *queue {
+	switch h := h.(type) {
+	case *handler:
+		return h.queue
+	case Wrapper:
+		return queueOf(h.QueuedHandler())
+	}
+	return nil
+}
+
+// Flush waits until all queued records of l have been handled, or until the timeout. Several parts of a node flush one
+// queue in turn, so the timeout includes what earlier calls have waited for a blocked record.
 func Flush(l *slog.Logger, timeout time.Duration) {
-	h, ok := l.Handler().(*handler)
-	if !ok {
+	q := queueOf(l.Handler())
+	if q == nil {
 		return
 	}
-	h.queue.mu.Lock()
-	drained := h.queue.drained
-	h.queue.mu.Unlock()
-	if drained == nil {
+	q.mu.Lock()
+	drained, left := q.drained, timeout-q.waited
+	q.mu.Unlock()
+	if drained == nil || left <= 0 {
 		return
 	}
 	select {
 	case <-drained:
-	case <-time.After(timeout):
+	case <-time.After(left):
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		if q.drained == drained {
+			q.waited = timeout
+		}
 	}
 }
 
@@ -63,6 +82,7 @@ type queue struct {
 	entries []entry
 	dropped int           // records dropped since the last enqueued entry
 	drained chan struct{} // closed when the queue has been drained; nil while no writer runs
+	waited  time.Duration // the timeout of the last Flush that gave up on the record that is being handled
 }
 
 // An entry is a queued log record. An entry with a nil handler carries only a count of dropped records.
@@ -94,6 +114,7 @@ func (q *queue) enqueue(e entry) {
 func (q *queue) dequeue() (e entry, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.waited = 0
 	switch {
 	case len(q.entries) > 0:
 		e = q.entries[0]

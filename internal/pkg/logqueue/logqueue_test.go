@@ -231,3 +231,26 @@ func decoded(t *testing.T, text []byte) (line map[string]any) {
 }
 
 func stamp(at time.Time) string { return at.Format("2006-01-02T15:04:05.000Z07:00") }
+
+type wrapper struct{ slog.Handler }
+
+func (w wrapper) QueuedHandler() slog.Handler { return w.Handler }
+
+func TestWrapperSharesTheQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, out := newSink(slog.LevelInfo)
+		wrapped := slog.New(wrapper{New(slog.New(s)).Handler()})
+		require.Same(t, wrapped, New(wrapped))
+		for _, message := range []string{"first", "second"} {
+			s.gate.Lock()
+			wrapped.Info(message)
+			began := time.Now()
+			Flush(wrapped, time.Second)
+			Flush(wrapped, time.Second)
+			s.gate.Unlock()
+			synctest.Wait()
+			require.Equal(t, time.Second, time.Since(began), "one timeout for each blocked record")
+			require.Contains(t, out.String(), message)
+		}
+	})
+}
