@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -169,7 +170,7 @@ func (d *directory) useEmpty(ctx context.Context, f func(path string) error) err
 // checkReplica returns an error if the running replica has lost its subdirectory. The replica writes to open files, so
 // it might notice only at the next change of members, together with all others that have lost theirs by then.
 func (d *directory) checkReplica() error {
-	if _, err := os.Stat(d.replicaPath()); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(d.replicaPath()); errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return removedError(d.replicaPath())
 	}
 	return d.ensureLocked()

@@ -65,3 +65,10 @@ func TestDirectoryLeavesAloneWhatTookItsName(t *testing.T) {
 	require.DirExists(t, kept)
 	require.NoFileExists(t, filepath.Join(other, "LOCK"))
 }
+
+func TestDirectoryReplacedByAFile(t *testing.T) {
+	d := openSharedTemp(t)
+	require.NoError(t, os.RemoveAll(d.path))
+	require.NoError(t, os.WriteFile(d.path, nil, 0o600))
+	require.ErrorIs(t, d.checkReplica(), errs.ErrDirectory)
+}
