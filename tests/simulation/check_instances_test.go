@@ -61,7 +61,8 @@ func (k *checker) isolatesOnlyVoter(f *Fault, by moment) bool {
 		return l.Kind != kindInstance || l.Begun > by || l.Ended != 0 && l.Ended <= by
 	})
 	givesNoAnswer := slices.ContainsFunc([]listFault{listFails, listEmpty, listHangs}, func(how listFault) bool { return strings.HasPrefix(f.Note, string(how)) })
-	return f.Kind == badList && givesNoAnswer && len(running) == 1 && by-f.From >= maxAnswerAge-2*k.Plan.Election
+	return f.Kind == badList && givesNoAnswer && len(running) == 1 && (len(f.Pods) == 0 || slices.Contains(f.Pods, running[0].Process)) &&
+		by-f.From >= maxAnswerAge-2*k.Plan.Election
 }
 
 // promisesToSurvivors: while an instance runs, no founding shortens the Remaining, LockDelay or MinHold of its strict holds.

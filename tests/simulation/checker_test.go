@@ -370,6 +370,12 @@ var badHistories = []struct {
 		s.Faults = []*Fault{{Kind: badList, From: at(20), To: at(40), Note: string(listFails)}}
 		return func() { s.Faults[0].From = at(2) }
 	}},
+	{"graceful changes cost no lock", "lost while the list of another pod fails", func(s sketch) func() {
+		s.Plan.Features, s.Lives = []feature{discovery}, append(s.Lives, &Life{Name: string(kindInstance), Process: "last", Kind: kindInstance})
+		s.hold(kindInstance, "a", 1, 1, 36).Outcome = lost
+		s.Faults = []*Fault{{Kind: badList, From: at(2), To: at(40), Note: string(listFails), Pods: []string{"other"}}}
+		return func() { s.Faults[0].Pods = []string{"last"} }
+	}},
 	{"graceful changes cost no lock", "lost long after a crash", func(s sketch) func() {
 		s.Plan.Features, s.Polls = []feature{discovery}, []*Poll{{From: at(10), To: at(40)}}
 		s.hold(kindClient, "a", 1, 1, 30).Outcome = lost

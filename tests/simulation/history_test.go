@@ -172,10 +172,11 @@ type Request struct {
 type Fault struct {
 	Kind     feature
 	From, To moment
-	Process  string `json:",omitempty"` // if it disturbs only this one
-	Slot     int    // if it disturbs only this one; else -1
-	Life     string `json:",omitempty"` // of the replica that stopped, or that lost the slot
-	Note     string `json:",omitempty"`
+	Process  string   `json:",omitempty"` // if it disturbs only this one
+	Slot     int      // if it disturbs only this one; else -1
+	Life     string   `json:",omitempty"` // of the replica that stopped, or that lost the slot
+	Pods     []string `json:",omitempty"` // whose list is bad, if not all
+	Note     string   `json:",omitempty"`
 }
 
 // Faults that follow from events.

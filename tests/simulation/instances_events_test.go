@@ -33,7 +33,7 @@ func (w *fleet) happen(e Event) {
 		}
 	case badList:
 		t := &listTrouble{pods: pick(d, nil, some), how: pick(d, listFails, listEmpty, listHangs, listJumps, listPinned), at: w.now() - d.upTo(maxAnswerAge)}
-		w.note(func() { f.Note = fmt.Sprint(t.how, " at ", namesOf(t.pods)) })
+		w.note(func() { f.Note, f.Pods = fmt.Sprint(t.how, " at ", namesOf(t.pods)), namesOf(t.pods) })
 		defer w.spoilList(t)()
 		pause(w.ctx, e.For)
 	case crashSome:
