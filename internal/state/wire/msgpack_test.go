@@ -125,3 +125,37 @@ func TestStreamIsReadPieceByPiece(t *testing.T) {
 	r.uint()
 	require.ErrorIs(t, r.err, ErrMalformed)
 }
+
+// BenchmarkLibraryEntry does the work of BenchmarkEncodeEntry and BenchmarkDecodeEntry with the msgpack library.
+func BenchmarkLibraryEntry(b *testing.B) {
+	var e struct {
+		Replica, Epoch, Renewal, Batch uint64
+		At                             int64
+		Acquires                       []struct {
+			Op                  uint8
+			Session, RequestSeq uint64
+			Name                string
+			Mode                uint8
+			Wait                bool
+			MaxWaiters          uint64
+		}
+	}
+	batch := AppendEntry(nil, aBatch(64))[1:] // without the version
+	require.NoError(b, msgpack.Unmarshal(batch, &e))
+	var buf bytes.Buffer
+	enc := msgpack.NewEncoder(&buf)
+	enc.UseArrayEncodedStructs(true)
+	enc.UseCompactInts(true)
+	b.Run("encode", func(b *testing.B) {
+		for i := 0; i < b.N; i += len(e.Acquires) {
+			buf.Reset()
+			require.NoError(b, enc.Encode(&e))
+		}
+		require.Equal(b, batch, buf.Bytes())
+	})
+	b.Run("decode", func(b *testing.B) {
+		for i := 0; i < b.N; i += len(e.Acquires) {
+			require.NoError(b, msgpack.Unmarshal(batch, &e))
+		}
+	})
+}
