@@ -98,7 +98,8 @@ func (d *director) startAll(ctx context.Context) error {
 		pids = append(pids, strconv.Itoa(d.crew[id].Pid()))
 	}
 	d.story.tell("started workers 1 to %d (pids %s), each a process of its own", workers, strings.Join(pids, ", "))
-	d.story.more("with a replica of the lock cluster inside")
+	d.story.more("with a replica of the lock cluster inside. A new cluster grants nothing for its first 10 s,")
+	d.story.more("in case the leases of a former one are still running")
 	for id := uint64(1); id <= workers; id++ {
 		if _, err := d.await(ctx, reportReady, from(id)); err != nil {
 			return err
