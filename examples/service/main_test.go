@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/quorumlock/quorumlock/app"
@@ -142,6 +144,27 @@ func TestDeployments(t *testing.T) {
 		if len(all) != 5 || len(addresses) != 5 {
 			t.Errorf("%s: replicas %v", file, addresses)
 		}
+	}
+}
+
+// The containers of the scaled service discover its own name, and share only the ledger.
+func TestScaledComposeService(t *testing.T) {
+	var compose struct {
+		Services map[string]struct {
+			Environment map[string]string
+			Volumes     []string
+		}
+	}
+	require.NoError(t, yaml.Unmarshal(must(os.ReadFile("compose.scaled.yaml")), &compose))
+	require.Len(t, compose.Services, 1)
+	for name, s := range compose.Services {
+		o, err := app.FromEnv(func(variable string) string { return s.Environment[variable] })
+		require.NoError(t, err)
+		require.Equal(t, name+":7000", s.Environment["QUORUMLOCK_DISCOVER"])
+		require.NotEmpty(t, o.Dir)
+		shared := path.Dir(s.Environment["LEDGER"])
+		require.Equal(t, []string{"ledger:" + shared}, s.Volumes)
+		require.NotContains(t, o.Dir, shared)
 	}
 }
 

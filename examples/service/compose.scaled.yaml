@@ -1,0 +1,33 @@
+# One service with any number of identical containers, on one machine:
+#
+#   export COMPOSE_FILE=examples/service/compose.scaled.yaml
+#   docker compose up --build --detach
+#   curl --retry 20 --retry-all-errors -X POST "http://$(docker compose port app 8080)/invoices/4711/pay"
+#   docker compose up --detach --scale app=5
+#
+# Compose has no rolling update. It replaces containers without waiting for them, so a new image can cost all locks.
+name: quorumlock-instances
+
+services:
+  app: # the name resolves to all of its containers
+    build:
+      context: ../..
+      dockerfile_inline: |
+        FROM golang:1.26 AS build
+        COPY . /src
+        RUN cd /src && CGO_ENABLED=0 go build -o /service ./examples/service
+        FROM scratch
+        COPY --from=build /service /service
+        ENTRYPOINT ["/service"]
+    deploy: {replicas: 3}
+    restart: unless-stopped
+    stop_grace_period: 30s # app.Serve may take about 25
+    environment:
+      QUORUMLOCK_DISCOVER: app:7000
+      QUORUMLOCK_DIR: /quorumlock # the image has no /tmp. Use no named volume, which the containers would share
+      HTTP: ":8080"
+      LEDGER: /ledger/ledger.db
+    volumes: ["ledger:/ledger"]
+    ports: ["127.0.0.1::8080"] # a free port for each container
+
+volumes: {ledger: }
