@@ -56,17 +56,9 @@
 //
 // # Guarantees
 //
-//   - A lock has at most one exclusive holder at a time. Replicas without a quorum grant nothing.
-//   - Every grant carries a fencing token, which only grows for its name.
-//   - A holder learns of a loss from its own clock before anyone else can be granted the lock, unless an operator
-//     forced the release.
-//   - Nothing leaks. A canceled wait leaves no waiter, a dead session leaves no hold, and an idle name costs nothing.
-//
-// With Options.Discover, these rest on one assumption: the list names every instance from before it starts until its
-// process has ended, and no answer is over 30 s old. Otherwise a partition can give a second cluster, with higher tokens.
-//
-// Names that begin with "fast/" have weaker guarantees: see "The fast tier" below. docs/REFERENCE.md lists all
-// exceptions.
+// The README lists [the guarantees], and docs/REFERENCE.md their exceptions. With Options.Discover they rest on one
+// assumption: the list names every instance from before it starts until its process has ended, and no answer is over
+// 30 s old. Otherwise a partition can give a second cluster, with higher tokens.
 //
 // # Fencing
 //
@@ -148,4 +140,6 @@
 // removed. [Admin] changes the membership, writes backups and forces locks free. [Node.Status] and [Node.Stats] report
 // on one node, and package [github.com/quorumlock/quorumlock/metrics] exports them. docs/OPERATIONS.md has the
 // procedures.
+//
+// [the guarantees]: https://github.com/quorumlock/quorumlock#guarantees
 package quorumlock

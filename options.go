@@ -230,14 +230,14 @@ type Options struct {
 	// If a quorum of the initial members starts with empty directories, it bootstraps a cluster, unless a member of an
 	// existing cluster responds at one of these addresses. So once Ready has returned on all of them, either replace
 	// Members with Join or keep the map up to date. Members may be empty with Join, and at a restart. See
-	// docs/OPERATIONS.md, "the initial members".
+	// docs/REFERENCE.md, "manual membership".
 	Members map[uint64]string
 
 	// Contacts maps the IDs of other replicas to their current addresses. Use it when the stored addresses may be
 	// stale, such as when all addresses change at once. One reachable contact is enough, because it knows the other
 	// addresses. Contacts are only dialed, in addition to the known addresses, and do not affect membership. All
-	// replicas may therefore have the same map, at any start, with or without Members or Join. See docs/OPERATIONS.md,
-	// "all addresses change at once". Default: none.
+	// replicas may therefore have the same map, at any start, with or without Members or Join. See docs/REFERENCE.md,
+	// "manual membership". Default: none.
 	Contacts map[uint64]string
 
 	// NonVoting prevents a joining replica from becoming a voter. It takes locks like any other replica, but does not

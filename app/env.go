@@ -46,7 +46,7 @@ import (
 // The replica's ID is then looked up in these lists by QUORUMLOCK_ADDRESS. After every replica has become ready at
 // least once, you may copy the initial members into the QUORUMLOCK_JOIN list as well. A replica in both lists joins
 // instead of bootstrapping. So none of them bootstraps a second cluster, even if it loses its directory: see
-// docs/OPERATIONS.md, "the initial members".
+// docs/REFERENCE.md, "manual membership".
 //
 // For development, set only QUORUMLOCK_DEV=1 (or true, yes, on) to get [quorumlock.Dev]. That logs a warning, as does a
 // list that names only this replica, because each such process is a separate cluster with its own locks. Development

@@ -31,8 +31,8 @@ const releaseTimeout = 5 * time.Second
 // when the replica is unhealthy. Run releases the lock as soon as lead has returned, and never before. So after a clean
 // stop the next leader does not wait for a lease to expire. Run waits up to 5 s for the cluster to confirm the release,
 // even if ctx has ended, but stops waiting if its replica finds that it has no quorum. If lead keeps running for too
-// long after its context has ended, it counts as stuck. Run then calls onStuck, the callback that the option OnIgnored
-// sets. If lead panics, the lock is released and the panic continues.
+// long after its context has ended, it counts as stuck. Run then calls the callback of [OnIgnored].
+// If lead panics, the lock is released and the panic continues.
 //
 // The result of lead decides what happens next:
 //

@@ -55,6 +55,9 @@
 // A cluster also runs in a testing/synctest bubble, where timeouts and leases take no real time, and a busy machine expires
 // no session. Create and use it within one bubble.
 //
+// The replicas still exchange every heartbeat, so simulated time costs CPU time. Such tests may run in parallel. While
+// one runs, no logger gets the Raft engine's debug lines.
+//
 // # Faults
 //
 //   - The network: Partition, Isolate, CutOneWay, Drop, Duplicate, Delay and Heal.

@@ -1,5 +1,5 @@
-# Alert rules for Prometheus, over the metrics of this module. Each cluster is a job. docs/MONITORING.md says what each alert
-# means. Adapt the labels to your Alertmanager.
+# Alert rules for Prometheus, over the metrics of this module. Each cluster is a job. docs/MONITORING.md says what to do about
+# each alert. Adapt the labels to your Alertmanager.
 groups:
   - name: quorumlock
     rules:

@@ -5,6 +5,28 @@
 // It is a separate module, so that only programs that import it link Prometheus. The values come from quorumlock.Stats.
 // docs/MONITORING.md explains the main metrics, and grafana.json in this directory is a Grafana dashboard.
 //
+// # Aggregation
+//
+// Most metrics cover one process, so sum them. Take the maximum of locks, expiries, leader changes, member changes and
+// foundings. Expiries count once per group. Healing a lost disk, or updating a voter with Discover, counts one member
+// change of each step. Only founded_timestamp_seconds shows a founding that no process survived.
+//
+// Clients, and instances that host no voter, omit what only a replica knows, such as voters, locks and is_leader. The
+// gauge locks, wait_seconds and hold_seconds omit the fast tier. The buckets of time histograms grow by powers of four,
+// so quantiles are coarse, but means are exact. quorumlock.Refusal and quorumlock.Loss list the reasons and causes.
+//
+// # Jobs and elections
+//
+// A process exports their series while it runs election.Cron or election.Run, so no alert fires for a job that no process
+// schedules. With ClaimTime and the scheduler adapters, only skips are counted.
+//
+// A job's timestamps come from the cluster, and survive deploys. A process may know only older ones, so take
+// "max by (job, name)". The last success and duration are absent before the first. A run's first attempt is not overdue
+// until the next run is due.
+//
+// An election's standbys count in waits and waiting_acquires, and in wait_seconds once they lead. The Grafana panel
+// "Pending acquires" leaves out those of election.Run.
+//
 // # Labels
 //
 // The number of series does not depend on the number of locks. There are series per reason for a rejected acquire, per

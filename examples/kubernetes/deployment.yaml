@@ -59,7 +59,7 @@ kind: Deployment
 metadata:
   name: app
 spec:
-  replicas: 5 # any number; five tolerate two crashes at once
+  replicas: 5 # any number; three outlast the loss of a machine, and five that of two
   minReadySeconds: 15 # a version that crashes within this time replaces no pod
   strategy:
     rollingUpdate: {maxUnavailable: 0}
@@ -101,7 +101,7 @@ spec:
             - {name: QUORUMLOCK_CLUSTER, value: app.$(NAMESPACE)}
             - name: QUORUMLOCK_ZONE # optional; empty before Kubernetes 1.35, where pods have no such label
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
-            # The library does not read the next two. They are for the program in examples/kubernetes.
+            # The library does not read the next two. They are for the tutorial's service and examples/kubernetes.
             - {name: HTTP, value: ":8080"}
             - name: DASHBOARD_HOSTS # the names of the Service "app"; the dashboard refuses other names
               value: app app.$(NAMESPACE) app.$(NAMESPACE).svc app.$(NAMESPACE).svc.cluster.local

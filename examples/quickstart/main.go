@@ -21,9 +21,8 @@ func run() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 
-	// One replica, to try it out. In production five processes on five machines call
-	// Open, each with its own Address and Dir, and all with the same five
-	// Peers: any two of them may then fail. docs/FIRST-HOUR.md leads there.
+	// One replica, to try it out. In production, every process calls Open with
+	// Options.Discover: see docs/FIRST-HOUR.md.
 	node, err := quorumlock.Open(quorumlock.Dev())
 	if err != nil {
 		return err

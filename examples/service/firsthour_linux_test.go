@@ -13,24 +13,25 @@ import (
 	"time"
 )
 
-// surroundings stand for what is not there: the network, from which git and go would get this repository.
+// surroundings replace the network, from which go would get this repository.
 const surroundings = `
-for v in GOPATH GOCACHE GOMODCACHE GOENV; do export $v="$(command go env $v)"; done
-export HOME=$PWD/home
-mkdir "$HOME"
-git() { ln -s "$REPOSITORY" quorumlock; }
+export TMPDIR=$PWD
 go() {
-	case $1 in
-	get) command go work init . "$REPOSITORY" ;;
-	*) (builtin cd -P . && command go "$@") ;; # what was built there need not be built again
+	case $* in
+	'mod tidy') command go work init . "$REPOSITORY" ;;
+	*) command go "$@" ;;
 	esac
 }
 `
 
-// The commands of docs/FIRST-HOUR.md work one after the other, and print what the page says. Numbers may differ.
+// A block of Go code follows the name of its file.
+var codeBlock = regexp.MustCompile("(?ms)(?:`(\\w+\\.go)`:\n\n)?^```(sh|go|text)\n(.*?)^```$")
+
+// The commands of docs/FIRST-HOUR.md work one after the other, and print what the page says. Tokens may differ.
+// .ci/install runs the section that needs PostgreSQL, and tests/manifesttest the one that needs Kubernetes.
 func TestFirstHour(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it builds four programs")
+		t.Skip("it builds three programs")
 	}
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/FIRST-HOUR.md")
@@ -40,29 +41,33 @@ func TestFirstHour(t *testing.T) {
 	var script strings.Builder
 	script.WriteString(surroundings)
 	var prints []string // after each block of commands
-	for _, block := range regexp.MustCompile("(?ms)^```(sh|text)\n(.*?)^```$").FindAllStringSubmatch(string(page), -1) {
-		if block[1] == "text" {
-			prints[len(prints)-1] = block[2]
-			continue
+	local, _, _ := strings.Cut(string(page), "## Fence the writes")
+	for _, block := range codeBlock.FindAllStringSubmatch(local, -1) {
+		switch file, language, code := block[1], block[2], block[3]; language {
+		case "go":
+			fmt.Fprintf(&script, "cat >%s <<'END'\n%sEND\n", file, code)
+		case "sh":
+			prints = append(prints, "")
+			fmt.Fprintf(&script, "%s\necho '%s'\n", code, mark)
+		case "text":
+			prints[len(prints)-1] = code
 		}
-		prints = append(prints, "")
-		fmt.Fprintf(&script, "%s\necho '%s'\n", block[2], mark)
 	}
-	if len(prints) < 8 {
+	if len(prints) < 7 {
 		t.Fatalf("%d blocks of commands", len(prints))
 	}
 	// Loopback has many addresses, and what else runs on this machine uses the first.
 	pid := os.Getpid()
 	own := fmt.Sprintf("127.%d.%d.%d", 1+pid>>16, byte(pid>>8), byte(pid))
-	said := bash(t, strings.NewReplacer("127.0.0.1", own, "export CGO_ENABLED=0", "").Replace(script.String())) // with what is built already
+	said := bash(t, strings.ReplaceAll(script.String(), "127.0.0.1", own))
 	t.Log(said)
 	parts := strings.Split(said, mark+"\n")
 	if len(parts) != len(prints)+1 {
 		t.Fatalf("%d of %d blocks were run:\n%s", len(parts)-1, len(prints), said)
 	}
 	for i, expected := range prints {
-		left := number.ReplaceAllString(parts[i], "0")
-		for line := range strings.Lines(number.ReplaceAllString(expected, "0")) {
+		left := tokenText.ReplaceAllString(parts[i], "0")
+		for line := range strings.Lines(tokenText.ReplaceAllString(expected, "0")) {
 			_, after, ok := strings.Cut(left, strings.TrimSpace(line))
 			if !ok {
 				t.Errorf("block %d does not print %q:\n%s", i+1, strings.TrimSpace(line), parts[i])
@@ -75,14 +80,15 @@ func TestFirstHour(t *testing.T) {
 
 const mark = "-- end of block --"
 
-var number = regexp.MustCompile(`\d+`)
+var tokenText = regexp.MustCompile(`\d{16}`)
 
 // bash runs a script in an empty directory, and ends what it has left running.
 func bash(t *testing.T, script string) string {
-	ctx, cancel := t.Context(), func() {}
-	if limit, ok := t.Deadline(); ok { // at which nobody would end them
-		ctx, cancel = context.WithDeadline(ctx, limit.Add(-5*time.Second))
+	deadline := time.Now().Add(10 * time.Minute)                 // the page's loops have no limit
+	if limit, ok := t.Deadline(); ok && limit.Before(deadline) { // at which nobody would end them
+		deadline = limit
 	}
+	ctx, cancel := context.WithDeadline(t.Context(), deadline.Add(-5*time.Second))
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-c", script)
 	cmd.Dir = t.TempDir()

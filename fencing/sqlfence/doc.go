@@ -93,12 +93,6 @@
 // writable nodes, such as Galera, does not lock rows across nodes: send the fenced writes to one node. In MySQL and
 // MariaDB the table must be InnoDB, as [Fence.Schema] makes it.
 //
-// Old releases of this package, up to commit cee3eef, weaken the snapshot check in MySQL and MariaDB. Their Admit does
-// not check for an outdated snapshot. It also changes no row when it admits the same token again. The current Admit
-// detects an outdated snapshot by a changed row (see "The table"), so it misses a transaction in which an old release
-// admitted the same token again. While an old release writes to the database, use read committed, or call Admit exactly
-// once, at the start of each transaction.
-//
 // # The table
 //
 // The table has one small row per resource. In MySQL and MariaDB a second row, named CONCAT('sqlfence:', SHA2(resource,

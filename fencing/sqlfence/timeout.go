@@ -12,7 +12,17 @@ const (
 
 // IdleTimeout makes the database roll back a fenced transaction, and close its connection, once the client has been
 // silent for d. Without it, a holder whose machine dies after Admit can block the next holder for hours. With it, the
-// resource is free about 1.5 times d after the death at the latest. docs/FENCING.md lists the exceptions.
+// resource is free about 1.5 times d after the death at the latest.
+//
+// It does not bound:
+//
+//   - a statement that still runs, or waits for another lock. Set a statement timeout.
+//   - a death partway through a request or COPY, behind a proxy to PostgreSQL. Set keepalives in the proxy. For
+//     PgBouncer: tcp_keepidle = 5, tcp_keepintvl = 2, tcp_keepcnt = 3.
+//   - a process that freezes partway through a request to PostgreSQL. Set transaction_timeout (PostgreSQL 17).
+//   - a death during a large result, if PostgreSQL is older than 12 or not on Linux. Lower the system's TCP
+//     retransmission limit.
+//   - waiting transactions under innodb_rollback_on_timeout, each of which adds d. Lower innodb_lock_wait_timeout.
 //
 // d must be between one second and 12 hours, and is rounded up to whole seconds. It limits each pause, not the length
 // of a statement or of the transaction. Stricter limits of the session stay in force, and other transactions on the
@@ -20,6 +30,14 @@ const (
 //
 // PostgreSQL must be version 9.6 or later. In MySQL and MariaDB, the transaction must come from [Fence.Transact], or
 // Admit fails. In SQLite the option has no effect, since a process's locks end with it.
+//
+// In PostgreSQL, also behind PgBouncer in transaction mode, it lowers idle_in_transaction_session_timeout,
+// tcp_user_timeout, tcp_keepalives_idle and tcp_keepalives_interval. In MySQL and MariaDB it lowers wait_timeout,
+// net_read_timeout, net_write_timeout and the idle transaction timeouts, in three round trips. Each Admit takes two more
+// in either. A holder that pauses too long gets SQLSTATE 25P03, error 4031 or a broken connection.
+//
+// After waiting for half of d, Admit retries, and others can overtake it. So choose over twice the usual wait for the
+// row. PostgreSQL logs the retry as an error that quotes "sqlfence: retrying after a long lock wait".
 func IdleTimeout(d time.Duration) Option {
 	return func(f *Fence) { f.idleTimeout = &d }
 }

@@ -3,7 +3,7 @@
 #
 #   images.sh DIRECTORY
 #
-# The images of the example and of the README's service come from their Dockerfiles.
+# The images of the example and of the tutorial's service come from their Dockerfiles.
 # Nothing is pulled: the base image is a stand-in, into which this machine's Go, shell and caches are mounted.
 set -euo pipefail
 mkdir -p "$1"
@@ -16,7 +16,7 @@ trap 'rm -rf --one-file-system "$work"' EXIT
 offline_buildah() { unshare --net --mount buildah --root "$work/storage" --runroot "$work/state" --storage-driver vfs "$@"; }
 build() { offline_buildah build --quiet --pull-never --isolation chroot --network host "$@" >/dev/null; }
 
-mkdir -p "$work"/go/root/{tmp,etc/ssl/certs} "$work"/{pause,readme,lease,released,source}
+mkdir -p "$work"/go/root/{tmp,etc/ssl/certs} "$work"/{pause,tutorial,lease,released,source}
 cp /etc/ssl/certs/ca-certificates.crt "$work/go/root/etc/ssl/certs"
 ln -s usr/bin usr/lib usr/lib64 "$work/go/root"
 cat >"$work/go/Dockerfile" <<-END
@@ -35,14 +35,15 @@ build_go() {
 go list -deps ./examples/kubernetes >/dev/null # downloads the modules
 build_go --file $dockerfile --tag app .
 
-# The README's service is a module of its own, which gets this library from the checkout.
-.ci/snippet README.md "A complete service" go >"$work/readme/main.go"
-.ci/snippet README.md "Deploy it" dockerfile >"$work/readme/Dockerfile"
+# The tutorial's service is a module of its own, which gets this library from the checkout.
+.ci/snippet docs/FIRST-HOUR.md "A complete service" go >"$work/tutorial/main.go"
+.ci/snippet docs/FIRST-HOUR.md "Fence the writes" go >"$work/tutorial/export.go"
+.ci/snippet docs/FIRST-HOUR.md "Deploy it" dockerfile >"$work/tutorial/Dockerfile"
 driver=$(go list -m -f '{{.Path}}@{{.Version}}' github.com/jackc/pgx/v5)
-go -C "$work/readme" mod init example.com/service 2>/dev/null
-go -C "$work/readme" mod edit -require "$driver" -replace "github.com/quorumlock/quorumlock=$PWD"
-go -C "$work/readme" mod tidy 2>/dev/null
-build_go --tag readme "$work/readme"
+go -C "$work/tutorial" mod init example.com/service 2>/dev/null
+go -C "$work/tutorial" mod edit -require "$driver" -replace "github.com/quorumlock/quorumlock=$PWD"
+go -C "$work/tutorial" mod tidy 2>/dev/null
+build_go --tag tutorial "$work/tutorial"
 
 export CGO_ENABLED=0
 # Without optimization, client-go compiles sooner.
@@ -59,7 +60,7 @@ cp "$(command -v catatonit)" "$work/pause"
 printf 'FROM scratch\nCOPY catatonit /\nUSER 65535\nENTRYPOINT ["/catatonit", "-P"]\n' >"$work/pause/Dockerfile"
 build --tag pause "$work/pause"
 
-for image in app readme lease released pause; do
+for image in app tutorial lease released pause; do
 	rm -f "$out/$image.tar"
 	offline_buildah push --quiet $image "docker-archive:$out/$image.tar:registry.example/$image:1"
 done

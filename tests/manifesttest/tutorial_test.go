@@ -18,16 +18,16 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
-// The README's service, which images.sh has built with the README's Dockerfile, runs by the README's commands. It keeps its pods
+// The tutorial's service, which images.sh has built with the tutorial's Dockerfile, runs by its commands. It keeps its pods
 // through an outage of its database, which fails the singleton in one pod after the other.
-func TestReadmeInKubernetes(t *testing.T) {
+func TestTutorialInKubernetes(t *testing.T) {
 	c := connect(t)
 	db := c.startPostgres()
 	dir := t.TempDir()
 	manifest, err := os.ReadFile(exampleDir + "/deployment.yaml")
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "deployment.yaml"), manifest, 0o600))
-	c.shell(dir, fmt.Sprintf("IMAGE=registry.example/readme:1 DATABASE_URL=%s\ndocker() { :; }\n%s", db.url, c.commands("README.md", "Deploy it")[0]))
+	c.shell(dir, fmt.Sprintf("IMAGE=registry.example/tutorial:1 DATABASE_URL=%s\ndocker() { :; }\n%s", db.url, c.commands("docs/FIRST-HOUR.md", "Deploy it")[0]))
 	c.await("the singleton writes", func() bool { return db.count("SELECT count(*) FROM exports") > 0 })
 	c.await("the cron job runs", func() bool { return c.logged("reporting") > 0 })
 

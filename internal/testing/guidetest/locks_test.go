@@ -10,7 +10,7 @@ import (
 )
 
 // The functions below contain the code of docs/LOCKS.md. They are compiled, but not run.
-var _ = []any{readers, slots, several, lingering, savesWork, watch, puttingRight, openWithQuotas}
+var _ = []any{readers, slots, several, lingering, savesWork, watch, openWithQuotas}
 
 func readers(ctx context.Context, node *quorumlock.Node) error {
 	reader, err := node.Acquire(ctx, "catalog", quorumlock.Shared()) // shared with other readers
@@ -82,25 +82,6 @@ func watch(ctx context.Context, node *quorumlock.Node) error {
 		}
 	}
 	return nil
-}
-
-func puttingRight(ctx context.Context, node *quorumlock.Node) error {
-	info, err := node.Describe(ctx, "jobs/import")
-	if err != nil || len(info.Holders) == 0 {
-		return err
-	}
-	stuck := info.Holders[0] // now, since the holder after the wait may be another one
-	audit := quorumlock.Audit{By: "deploy", Reason: "rolling out 1.9"}
-	if err := node.Admin().RequestYield(ctx, info.Name, audit); err != nil { // seen on hold.YieldRequests()
-		return err
-	}
-	select {
-	case <-time.After(30 * time.Second):
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	err = node.Admin().ForceRelease(ctx, info.Name, stuck.Token, audit) // ErrNotHeld if it has yielded
-	return err
 }
 
 func work(context.Context, int, fencing.Token) error { return nil }

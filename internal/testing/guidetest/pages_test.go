@@ -14,12 +14,13 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// sources names the file that contains each page's snippets. Paths begin at the root of the repository.
+// sources names the files that contain each page's snippets. Paths begin at the root of the repository.
 var sources = map[string]string{
 	"docs/LOCKS.md":     "internal/testing/guidetest/locks_test.go",
 	"docs/ELECTIONS.md": "internal/testing/guidetest/elections_test.go",
 	"docs/LOCKTEST.md":  "internal/testing/guidetest/locktest_test.go",
 	"docs/FENCING.md":   "examples/recipes/fencing_test.go", // that module has a database driver
+	"docs/MIGRATING.md": "tests/manifesttest/lease/migration_test.go tests/dbtest/migration_test.go",
 
 	"adapters/asynq/README.md":      "adapters/asynq/example_test.go",
 	"adapters/certmagic/README.md":  "adapters/certmagic/example_test.go",
@@ -36,7 +37,10 @@ var goSnippet = regexp.MustCompile("(?s)```go\n(.*?)```")
 func TestPagesShowWhatCompiles(t *testing.T) {
 	for page, source := range sources {
 		t.Run(page, func(t *testing.T) {
-			code := normalize(read(t, source))
+			code := ""
+			for file := range strings.FieldsSeq(source) {
+				code += normalize(read(t, file))
+			}
 			snippets := goSnippet.FindAllStringSubmatch(read(t, page), -1)
 			require.NotEmpty(t, snippets)
 			for _, snippet := range snippets {

@@ -38,14 +38,15 @@ var foreignNames = map[string]bool{
 	"ClusterIP": true, "ConfigMap": true, "NetworkPolicy": true, "PodDisruptionBudget": true, "PodTopologyLabelsAdmission": true,
 	"ReadWriteOncePod": true, "StatefulSet": true, "dnsNames": true, "podManagementPolicy": true, "preStop": true,
 	"securityContext": true, "topologySpreadConstraints": true, "volumeClaimTemplates": true,
+	// client-go's and Istio's
+	"ReleaseOnCancel": true, "terminationDrainDuration": true,
+	// a file that the tutorial's reader writes
+	"export.go": true,
 	// the lock service's
 	"quorumlock.v1.LockService": true,
 	// the thin clients'
 	"QuorumlockError": true, "LostError": true, "UnavailableError": true, "DeniedError": true, "RefusedError": true, "ClosedError": true,
 	"retryAfter": true,
-	// attributes of spans
-	"quorumlock.mode": true, "quorumlock.names": true, "quorumlock.outcome": true, "quorumlock.queued": true,
-	"quorumlock.session": true, "quorumlock.token": true, "quorumlock.try": true,
 }
 
 // names are what a tree declares.

@@ -4,7 +4,6 @@ import (
 	"go/ast"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -59,24 +58,24 @@ func isLogger(x ast.Expr) bool {
 }
 
 // Who searches logs, or alarms by them, relies on their keys: they are what
-// docs/MONITORING.md says, no more and no less.
+// docs/REFERENCE.md says, no more and no less.
 func TestLogKeysAreDocumented(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "MONITORING.md"))
+	page, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "REFERENCE.md"))
 	require.NoError(t, err)
-	_, table, ok := strings.Cut(string(page), "## Log lines")
-	require.True(t, ok)
 	documented := map[string]bool{}
-	for _, row := range regexp.MustCompile("(?m)^\\| `([a-z_]+)` \\|").FindAllStringSubmatch(table, -1) {
-		documented[row[1]] = true
+	for _, row := range tableRows(string(page), "Log keys") {
+		for _, key := range inCode.FindAllStringSubmatch(row["Keys"], -1) {
+			documented[key[1]] = true
+		}
 	}
-	used := map[string]bool{"engine": true, "repeated": true} // replica_log.go collects them first
+	used := map[string]bool{"engine": true, "repeated": true, "dropped": true} // these are no arguments of a logging call
 	for _, f := range tree(t) {
 		if f.test || f.program() || strings.HasPrefix(f.dir, "adapters") {
 			continue
 		}
 		for key, places := range logged(f) {
 			used[key] = true
-			require.True(t, documented[key], "%v: key %q is not in docs/MONITORING.md", places, key)
+			require.True(t, documented[key], "%v: key %q is not in docs/REFERENCE.md", places, key)
 		}
 	}
 	for key := range documented {
