@@ -1,5 +1,5 @@
 # Any number of identical pods that lock through each other, with no volumes to keep. docs/KUBERNETES.md
-# explains each choice. Change the image, the resources and the name "app", also in the variables.
+# is the manual. Change the image, the resources and the name "app", also in the variables.
 apiVersion: v1
 kind: Service
 metadata:
@@ -71,7 +71,7 @@ spec:
     spec:
       terminationGracePeriodSeconds: 35 # preStop takes 5, and app.Serve may take about 25
       automountServiceAccountToken: false # discovery needs only DNS
-      topologySpreadConstraints: # preferences, so that one node is enough
+      topologySpreadConstraints: # a failed node or zone should take few voters; only preferences, so that one node is enough
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway

@@ -38,8 +38,8 @@ var foreignNames = map[string]bool{
 	"ClusterIP": true, "ConfigMap": true, "NetworkPolicy": true, "PodDisruptionBudget": true, "PodTopologyLabelsAdmission": true,
 	"ReadWriteOncePod": true, "StatefulSet": true, "dnsNames": true, "podManagementPolicy": true, "preStop": true,
 	"securityContext": true, "topologySpreadConstraints": true, "volumeClaimTemplates": true,
-	// client-go's and Istio's
-	"ReleaseOnCancel": true, "terminationDrainDuration": true,
+	// Istio's
+	"terminationDrainDuration": true,
 	// a file that the tutorial's reader writes
 	"export.go": true,
 	// the lock service's
