@@ -43,8 +43,9 @@
 //	<-hold.Done()
 //
 // Discovery is the production code. Its intervals follow the election timeout, so a cluster starts in about a second, and one
-// that replaces another grants nothing for SessionTTL, and at least 3 s. With an ElectionTimeout of a second, these times
-// are those of production. Only the first cluster skips its grace period, since no lease can exist yet.
+// that replaces another grants nothing for SessionTTL, and at least 3 s. With an ElectionTimeout of a second and a
+// SessionTTL of 10 s, these times are those of production.
+// Only the first cluster skips its grace period, since no lease can exist yet.
 //
 // The list of Discover is always current. An instance keeps its log in a temporary directory, which Crash removes.
 // Partition, Isolate, CutOneWay and Pause stall all its connections, as with TCP. Drop, Duplicate and Delay affect only the

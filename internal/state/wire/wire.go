@@ -7,7 +7,8 @@
 // has no maps, because their order would differ between replicas.
 //
 // The encoding is msgpack, written and read field by field without reflection. Every length is checked before memory is
-// allocated for it.
+// allocated for it. Every replica decodes every entry, and vmihailenco/msgpack takes several times as long for that (see
+// docs/PERFORMANCE.md). So only the tests use that library, to check this codec.
 package wire
 
 import (
