@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -22,12 +23,16 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
 // underLease and version 2 of runVersion are the code of docs/MIGRATING.md.
 func underLease(ctx context.Context, config leaderelection.LeaderElectionConfig, work func() error) error {
-	campaign, release := context.WithCancel(context.Background()) // the Lease is renewed until work has returned
+	campaign, stop := context.WithCancel(context.Background()) // the Lease is renewed until work has returned
+	defer stop()
+	config.ReleaseOnCancel = false // a hanging release would delay OnStoppedLeading until after the Lease has expired
+	config.WatchDog = nil          // it would fail in a former leader
 	leading := make(chan struct{})
 	config.Callbacks.OnStartedLeading = func(context.Context) { close(leading) }
 	config.Callbacks.OnStoppedLeading = func() {
@@ -35,48 +40,61 @@ func underLease(ctx context.Context, config leaderelection.LeaderElectionConfig,
 			log.Fatal("the Lease is lost")
 		}
 	}
-	var elector sync.WaitGroup
-	elector.Go(func() { leaderelection.RunOrDie(campaign, config) })
-	defer elector.Wait()
-	defer release()
+	go leaderelection.RunOrDie(campaign, config)
 	select {
 	case <-leading:
 		return work()
-	case <-time.After(2 * config.LeaseDuration): // the next candidate may have better access to the API server
 	case <-ctx.Done():
+		return fmt.Errorf("wait for the Lease: %w", ctx.Err())
 	}
-	return nil
 }
 
 // runVersion runs export as after one of the three rollouts.
 func runVersion(ctx context.Context, version int, config leaderelection.LeaderElectionConfig, node *quorumlock.Node, export func(context.Context, *election.Term) error) error {
 	switch version {
 	case 1:
-		for ctx.Err() == nil {
-			_ = underLease(ctx, config, func() error { return export(ctx, nil) })
-		}
-		return ctx.Err()
+		return underLease(ctx, config, func() error { return export(ctx, nil) })
 	case 2:
 		return election.Run(ctx, node, "exporter", func(ctx context.Context, term *election.Term) error {
-			return underLease(ctx, config, func() error { return export(ctx, term) })
+			wait, cancel := context.WithTimeout(ctx, 2*config.LeaseDuration) // the next candidate may reach the API server
+			defer cancel()
+			return underLease(wait, config, func() error { return export(ctx, term) })
 		}, election.Retry(30*time.Second))
 	default:
 		return election.Run(ctx, node, "exporter", export)
 	}
 }
 
-// A migration is three instances and a fake API server, on simulated time.
+// settleTime covers a slow stop, the Lease's expiry, and a timeout of its successor.
+const settleTime = 100 * time.Second
+
+// A migration is three replicas and a fake API server, on simulated time.
 type migration struct {
 	*locktest.Cluster
 	server         *fake.FakeCoordinationV1
+	fatal          chan struct{}
 	leaders, terms atomic.Int32
 	overlap        atomic.Bool
 }
 
 func newMigration(t *testing.T) *migration {
-	m := &migration{Cluster: locktest.New(t, locktest.Config{Instances: 3}), server: &fake.FakeCoordinationV1{Fake: new(clienttest.Fake)}}
+	m := &migration{
+		Cluster: locktest.New(t, locktest.Config{Replicas: 3, Seed: testenv.Seed(t)}),
+		server:  &fake.FakeCoordinationV1{Fake: new(clienttest.Fake)},
+		fatal:   make(chan struct{}, 1),
+	}
 	m.server.AddReactor("*", "*", clienttest.ObjectReaction(clienttest.NewObjectTracker(scheme.Scheme, scheme.Codecs.UniversalDecoder())))
+	output := log.Writer()
+	log.SetOutput(m)
+	t.Cleanup(func() { log.SetOutput(output) })
 	return m
+}
+
+// Write makes log.Fatal end the leader's work instead of the test.
+func (m *migration) Write([]byte) (int, error) {
+	m.fatal <- struct{}{}
+	runtime.Goexit()
+	return 0, nil
 }
 
 func (m *migration) export(ctx context.Context, _ *election.Term) error {
@@ -84,49 +102,104 @@ func (m *migration) export(ctx context.Context, _ *election.Term) error {
 	if m.leaders.Add(1) > 1 {
 		m.overlap.Store(true)
 	}
-	<-ctx.Done()
-	time.Sleep(25 * time.Second) // the work takes longer to stop than the Lease lasts
-	m.leaders.Add(-1)
-	return nil
+	defer m.leaders.Add(-1)
+	select {
+	case <-m.fatal:
+		return election.ErrStop
+	case <-ctx.Done():
+		time.Sleep(25 * time.Second) // the work takes longer to stop than the Lease lasts
+		return nil
+	}
 }
 
-// start runs a version at an instance, and gives it time to campaign.
-func (m *migration) start(t *testing.T, instance uint64, version int) (stop func()) {
-	config := leaderelection.LeaderElectionConfig{
-		Lock: &resourcelock.LeaseLock{
-			LeaseMeta: meta.ObjectMeta{Namespace: "default", Name: "exporter"}, Client: m.server,
-			LockConfig: resourcelock.ResourceLockConfig{Identity: fmt.Sprint(instance)},
-		},
-		LeaseDuration: 15 * time.Second, RenewDeadline: 10 * time.Second, RetryPeriod: 2 * time.Second, ReleaseOnCancel: true,
+// A process runs one version. It is also its own Lease client, whose requests can hang.
+type process struct {
+	resourcelock.Interface
+	hangs    atomic.Bool
+	watchdog *leaderelection.HealthzAdaptor
+	stop     context.CancelFunc
+}
+
+func (p *process) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
+	if p.hangs.Load() {
+		<-ctx.Done()
+		return nil, nil, ctx.Err()
 	}
+	return p.Interface.Get(ctx)
+}
+
+func (p *process) Update(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
+	if p.hangs.Load() {
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	return p.Interface.Update(ctx, record)
+}
+
+// start runs a version at a replica, and gives it time to campaign.
+func (m *migration) start(t *testing.T, replica uint64, version int, hangs bool) *process {
 	ctx, stop := context.WithCancel(t.Context())
-	done := make(chan error)
-	go func() { done <- runVersion(ctx, version, config, m.Node(instance), m.export) }()
-	t.Cleanup(func() { require.ErrorIs(t, <-done, context.Canceled) })
+	p := &process{stop: stop, watchdog: leaderelection.NewLeaderHealthzAdaptor(0), Interface: &resourcelock.LeaseLock{
+		LeaseMeta: meta.ObjectMeta{Namespace: "default", Name: "exporter"}, Client: m.server,
+		LockConfig: resourcelock.ResourceLockConfig{Identity: fmt.Sprint(replica)},
+	}}
+	p.hangs.Store(hangs)
+	config := leaderelection.LeaderElectionConfig{
+		Lock: p, LeaseDuration: 15 * time.Second, RenewDeadline: 10 * time.Second, RetryPeriod: 2 * time.Second,
+		ReleaseOnCancel: true, WatchDog: p.watchdog,
+	}
+	var running sync.WaitGroup
+	running.Go(func() { _ = runVersion(ctx, version, config, m.Node(replica), m.export) })
+	t.Cleanup(running.Wait)
 	time.Sleep(3 * time.Second)
-	return stop
+	return p
 }
 
 // Consecutive versions hand over in either direction, and a skipped version gives two leaders.
 func TestMigration(t *testing.T) {
+	const stops, isCutOff, losesLease = "stops", "is cut off", "loses the Lease"
 	for _, c := range []struct {
-		from, to        int
-		cutOff, overlap bool
-	}{{from: 1, to: 2}, {from: 2, to: 3}, {from: 3, to: 2}, {from: 2, to: 1}, {from: 2, to: 2, cutOff: true}, {from: 1, to: 3, overlap: true}} {
-		t.Run(fmt.Sprint(c.from, " to ", c.to), func(t *testing.T) {
+		from, to int
+		event    string
+		overlap  bool
+	}{
+		{1, 1, stops, false}, {1, 2, stops, false}, {2, 2, stops, false}, {2, 3, stops, false}, {3, 2, stops, false}, {2, 1, stops, false},
+		{2, 2, isCutOff, false},
+		{1, 1, losesLease, false}, {1, 2, losesLease, false}, {2, 1, losesLease, false}, {2, 3, losesLease, false},
+		{1, 3, stops, true},
+	} {
+		t.Run(fmt.Sprintf("%d %s beside %d", c.from, c.event, c.to), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := newMigration(t)
-				stop := m.start(t, 1, c.from)
-				m.start(t, 2, c.to)
-				if c.cutOff {
+				leader := m.start(t, 1, c.from, false)
+				m.start(t, 2, c.to, false)
+				time.Sleep(settleTime)
+				switch c.event {
+				case stops:
+					leader.stop()
+				case isCutOff:
 					m.Isolate(1)
-				} else {
-					stop()
+				case losesLease:
+					leader.hangs.Store(true)
 				}
-				time.Sleep(40 * time.Second)
-				require.EqualValues(t, 2, m.terms.Load())
+				time.Sleep(settleTime)
 				require.Equal(t, c.overlap, m.overlap.Load())
+				require.EqualValues(t, 2, m.terms.Load())
+				require.EqualValues(t, 1, m.leaders.Load())
+				require.NoError(t, leader.watchdog.Check(nil))
 			})
 		})
 	}
+}
+
+func TestCandidateWithoutAPIServerFailsAndYields(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMigration(t)
+		m.start(t, 1, 2, true)
+		m.start(t, 2, 2, false)
+		require.Zero(t, m.terms.Load())
+		time.Sleep(settleTime)
+		require.EqualValues(t, 1, m.terms.Load())
+		require.EqualValues(t, 1, m.Node(1).Stats().Elections["exporter"].Failures)
+	})
 }
