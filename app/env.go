@@ -111,8 +111,8 @@ func (env environment) options() (o quorumlock.Options, err error) {
 		return o, err
 	}
 	if address == "" {
-		return o, errors.New("QUORUMLOCK_ADDRESS is not set: set it, QUORUMLOCK_PEERS and QUORUMLOCK_DIR, or QUORUMLOCK_DISCOVER for identical instances, " +
-			"or QUORUMLOCK_DEV=1 to try a single replica on this machine. See docs/FIRST-HOUR.md")
+		return o, errors.New("neither QUORUMLOCK_DISCOVER nor QUORUMLOCK_ADDRESS is set: set QUORUMLOCK_DISCOVER for identical instances, " +
+			"QUORUMLOCK_DEV=1 to try one process, or QUORUMLOCK_ADDRESS, QUORUMLOCK_PEERS and QUORUMLOCK_DIR for fixed hosts. See docs/FIRST-HOUR.md")
 	}
 	if o.Dir, err = env.directory(); err != nil {
 		return o, err
