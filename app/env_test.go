@@ -171,7 +171,7 @@ func TestFromEnvSaysWhatIsWrong(t *testing.T) {
 		{vars{"MEMBERS": "1=app-1:7000;2=app-2:7000"}, "not an id=address pair"},
 		{vars{"MEMBERS": "app-1:7000,app-2:7000"}, "A list without ids belongs in QUORUMLOCK_PEERS"},
 		{vars{"MEMBERS": ""}, "QUORUMLOCK_PEERS is not set"},
-		{vars{"ADDRESS": ""}, "set it, QUORUMLOCK_PEERS and QUORUMLOCK_DIR"},
+		{vars{"ADDRESS": ""}, "QUORUMLOCK_ADDRESS, QUORUMLOCK_PEERS and QUORUMLOCK_DIR"},
 		{vars{"MEMBERS": "", "PEERS": "1=app-1:7000,2=app-2:7000"}, `QUORUMLOCK_PEERS: "1=app-1:7000" is not an address such as app-1:7000: leave out the ids`},
 		{vars{"MEMBERS": "", "PEERS": "app-2:7000, 1 = app-1:7000"}, `"1=app-1:7000" is not an address`},
 		{vars{"MEMBERS": "", "PEERS": "app-1:7000,app-3:7000"}, `QUORUMLOCK_ADDRESS "app-2:7000" is not in QUORUMLOCK_PEERS`},
