@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"log/slog"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -29,6 +30,8 @@ import (
 
 // underLease and version 2 of runVersion are the code of docs/MIGRATING.md.
 func underLease(ctx context.Context, config leaderelection.LeaderElectionConfig, work func() error) error {
+	var elector sync.WaitGroup
+	defer elector.Wait()
 	campaign, stop := context.WithCancel(context.Background()) // the Lease is renewed until work has returned
 	defer stop()
 	config.ReleaseOnCancel = false // a hanging release would delay OnStoppedLeading until after the Lease has expired
@@ -40,7 +43,7 @@ func underLease(ctx context.Context, config leaderelection.LeaderElectionConfig,
 			log.Fatal("the Lease is lost")
 		}
 	}
-	go leaderelection.RunOrDie(campaign, config)
+	elector.Go(func() { leaderelection.RunOrDie(campaign, config) })
 	select {
 	case <-leading:
 		return work()
@@ -59,7 +62,7 @@ func runVersion(ctx context.Context, version int, config leaderelection.LeaderEl
 			wait, cancel := context.WithTimeout(ctx, 2*config.LeaseDuration) // the next candidate may reach the API server
 			defer cancel()
 			return underLease(wait, config, func() error { return export(ctx, term) })
-		}, election.Retry(30*time.Second))
+		}, election.Retry(config.LeaseDuration), election.PreferNewest(), election.Logger(slog.Default()))
 	default:
 		return election.Run(ctx, node, "exporter", export)
 	}
@@ -84,9 +87,13 @@ func newMigration(t *testing.T) *migration {
 		fatal:   make(chan struct{}, 1),
 	}
 	m.server.AddReactor("*", "*", clienttest.ObjectReaction(clienttest.NewObjectTracker(scheme.Scheme, scheme.Codecs.UniversalDecoder())))
-	output := log.Writer()
+	logger, output := slog.Default(), log.Writer()
+	slog.SetDefault(slog.New(slog.DiscardHandler))
 	log.SetOutput(m)
-	t.Cleanup(func() { log.SetOutput(output) })
+	t.Cleanup(func() {
+		slog.SetDefault(logger)
+		log.SetOutput(output)
+	})
 	return m
 }
 
