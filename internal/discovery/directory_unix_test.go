@@ -67,7 +67,10 @@ func TestDirectoryLeavesAloneWhatTookItsName(t *testing.T) {
 }
 
 func TestDirectoryReplacedByAFile(t *testing.T) {
-	d := openSharedTemp(t)
+	d, err := openDirectory(filepath.Join(t.TempDir(), "dir"))
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, d.close()) })
+	requireCanHostIn(t, d)
 	require.NoError(t, os.RemoveAll(d.path))
 	require.NoError(t, os.WriteFile(d.path, nil, 0o600))
 	require.ErrorIs(t, d.checkReplica(), errs.ErrDirectory)
