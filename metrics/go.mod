@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/prometheus/client_golang v1.23.2
-	github.com/quorumlock/quorumlock v0.0.0-20270102003144-f582b85489b9
+	github.com/quorumlock/quorumlock v0.0.0-20270102030729-5028f1af3112
 	github.com/stretchr/testify v1.12.1
 )
 
