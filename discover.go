@@ -18,6 +18,9 @@ import (
 // If the hosts file maps the name only to this machine, as it does a container's hostname, the function asks the name
 // server instead, and fails while that has no record. For a single instance, use localhost or an IP address.
 //
+// If a query fails, the function returns an error, and does not try the next search domain. A name that ends in a dot
+// needs no search.
+//
 // If address is malformed, the function returns an error that matches [ErrOptions]. The node then stops, and its calls
 // return that error.
 func DNS(address string) func(context.Context) ([]string, error) {

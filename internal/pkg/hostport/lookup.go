@@ -14,11 +14,10 @@ import (
 // LookupInstances returns the IP addresses of the instances that share the name host. If there are IPv4 addresses, it
 // returns only those, since an instance must be listed once.
 func LookupInstances(ctx context.Context, host string) ([]netip.Addr, error) {
+	servers := systemNameServers()
 	return sources{
 		system: net.DefaultResolver, inHostsFile: inHostsFile, interfaceAddrs: net.InterfaceAddrs,
-		askNameServers: func(ctx context.Context, host string) ([]netip.Addr, error) {
-			return systemNameServers().lookup(ctx, host)
-		},
+		askNameServers: servers.lookup, fullNames: servers.fullNames(host),
 	}.lookup(ctx, host)
 }
 
@@ -32,12 +31,21 @@ type sources struct {
 	inHostsFile    func(host string) bool
 	interfaceAddrs func() ([]net.Addr, error)
 	askNameServers func(ctx context.Context, host string) ([]netip.Addr, error)
+	fullNames      []string // of the host, in the order of the search
 }
 
 func (s sources) lookup(ctx context.Context, host string) ([]netip.Addr, error) {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return []netip.Addr{ip.Unmap()}, nil
 	}
+	if isLocalhost(host) || s.inHostsFile(host) {
+		return s.askSystem(ctx, host)
+	}
+	return s.search(ctx, host)
+}
+
+// askSystem looks up host with the system's resolver, and checks the answer.
+func (s sources) askSystem(ctx context.Context, host string) ([]netip.Addr, error) {
 	answer, err := s.system.LookupIPAddr(ctx, host) // unlike LookupNetIP, it keeps zones
 	if err != nil {
 		return nil, fmt.Errorf("%w. The name must have a record for every instance, also for one that is not ready", err)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -35,13 +36,25 @@ func systemNameServers() nameServers {
 	return nameServers{config, new(net.Dialer).DialContext}
 }
 
+// fullNames returns the fully qualified names that host may stand for, in the order in which to try them.
+func (ns nameServers) fullNames(host string) []string {
+	config := *ns.config
+	for _, domain := range config.Search {
+		// A name such as app.ns.svc.cluster.local is complete, and should not depend on the servers of other domains.
+		if domain != "." && dns.IsSubDomain(dns.Fqdn(domain), dns.Fqdn(host)) {
+			config.Ndots = min(config.Ndots, 1)
+		}
+	}
+	return slices.DeleteFunc(config.NameList(host), func(name string) bool {
+		_, valid := dns.IsDomainName(name)
+		return !valid // too long, or from the search domain "."
+	})
+}
+
 // lookup returns the IPv4 or else the IPv6 addresses of host, in the first search domain that has any. A failure ends
 // the search, since host may be another deployment in the next domain.
 func (ns nameServers) lookup(ctx context.Context, host string) ([]netip.Addr, error) {
-	for _, name := range ns.config.NameList(host) {
-		if _, valid := dns.IsDomainName(name); !valid { // too long, or from the search domain "."
-			continue
-		}
+	for _, name := range ns.fullNames(host) {
 		for _, recordType := range []uint16{dns.TypeA, dns.TypeAAAA} {
 			if ips, err := ns.query(ctx, name, recordType); err != nil || len(ips) > 0 {
 				return ips, err

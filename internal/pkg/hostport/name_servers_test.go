@@ -12,8 +12,18 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A zone has the addresses of each name. Among them, "fail", "failA" and "failAAAA" cause a server failure.
+// A zone has the addresses of each name. Among them, "fail", "failA" and "failAAAA" cause a server failure, and
+// "refuse" a refusal. A name may begin with the wildcard "*".
 type zone map[string]string
+
+func (z zone) recordsOf(name string) string {
+	for pattern, records := range z {
+		if domain, isWildcard := strings.CutPrefix(pattern, "*"); isWildcard && strings.HasSuffix(name, domain) {
+			return records
+		}
+	}
+	return z[name]
+}
 
 // dial connects to a name server in memory. Over UDP, it truncates a response after one record.
 func (z zone) dial(_ context.Context, network, _ string) (net.Conn, error) {
@@ -34,14 +44,16 @@ func (z zone) dial(_ context.Context, network, _ string) (net.Conn, error) {
 
 func (z zone) respond(query *dns.Msg) *dns.Msg {
 	q, response := query.Question[0], new(dns.Msg).SetReply(query)
-	if response.Authoritative = true; z[q.Name] == "" {
+	if response.Authoritative = true; z.recordsOf(q.Name) == "" {
 		response.Rcode = dns.RcodeNameError
 	}
 	header := dns.RR_Header{Name: q.Name, Rrtype: q.Qtype, Class: q.Qclass}
-	for record := range strings.FieldsSeq(z[q.Name]) {
+	for record := range strings.FieldsSeq(z.recordsOf(q.Name)) {
 		switch ip := net.ParseIP(record); {
 		case record == "fail", record == "fail"+dns.TypeToString[q.Qtype]:
 			response.Rcode = dns.RcodeServerFailure
+		case record == "refuse":
+			response.Rcode = dns.RcodeRefused
 		case q.Qtype == dns.TypeA && ip.To4() != nil:
 			response.Answer = append(response.Answer, &dns.A{Hdr: header, A: ip})
 		case q.Qtype == dns.TypeAAAA && strings.Contains(record, ":"):

@@ -1,0 +1,51 @@
+package hostport
+
+import (
+	"net"
+	"strings"
+	"testing"
+)
+
+func TestSearchDomains(t *testing.T) {
+	const (
+		pod, laptop       = "ns.svc.cluster.test cluster.test dev.test", "home.test dev.test"
+		service           = "app.ns.svc.cluster.test."
+		failure, loopback = "No other search domain is tried", "maps the name to loopback"
+	)
+	for name, c := range map[string]struct {
+		search, host string
+		zone         zone
+		want         string
+	}{
+		"the first domain wins":           {pod, "app", zone{service: "10.0.0.1", "app.dev.test.": "10.9.9.9"}, "[10.0.0.1]"},
+		"also with only IPv6":             {pod, "app", zone{service: "fd00::1", "app.dev.test.": "10.9.9.9"}, "[fd00::1]"},
+		"a later domain":                  {pod, "app.ns.svc", zone{service: "10.0.0.1"}, "[10.0.0.1]"},
+		"no record":                       {pod, "app", zone{}, "must have a record for every instance"},
+		"a server failure":                {pod, "app", zone{service: "fail", "app.dev.test.": "10.9.9.9"}, failure},
+		"a refusal":                       {pod, "app", zone{service: "refuse", "app.dev.test.": "10.9.9.9"}, failure},
+		"only A fails":                    {pod, "app", zone{service: "failA", "app.dev.test.": "10.9.9.9"}, failure},
+		"only AAAA fails":                 {pod, "app", zone{service: "failAAAA", "app.dev.test.": "10.9.9.9"}, failure},
+		"a failure before the bare name":  {pod, "app", zone{service: "fail", "app.": "10.9.9.9"}, failure},
+		"a complete name needs no domain": {pod, "app.ns.svc.cluster.test", zone{service: "10.0.0.1", "*.dev.test.": "fail"}, "[10.0.0.1]"},
+		"nor does a trailing dot":         {pod, "app.example.", zone{"app.example.": "10.0.0.1", "*.dev.test.": "fail"}, "[10.0.0.1]"},
+		"loopback in place of a Service":  {pod, "app", zone{"app.dev.test.": "127.0.0.1"}, loopback},
+		"a wildcard for loopback":         {laptop, "app", zone{"*.dev.test.": "127.0.0.1"}, loopback},
+		"a wildcard for IPv6 loopback":    {laptop, "app", zone{"*.dev.test.": "::1"}, loopback},
+		"a developer's own record":        {laptop, "app", zone{"app.dev.test.": "127.0.0.1"}, "[127.0.0.1]"},
+		"a developer's first domain":      {laptop, "app", zone{"*.home.test.": "127.0.0.1"}, "[127.0.0.1]"},
+		"a developer's full name":         {pod, "app.dev.test", zone{"*.dev.test.": "127.0.0.1"}, "[127.0.0.1]"},
+		"a public name for loopback":      {pod, "app.example", zone{"*.example.": "127.0.0.1"}, "[127.0.0.1]"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			servers := serve(c.zone)
+			servers.config.Search = strings.Fields(c.search)
+			servers.config.Ndots = 5
+			ips, err := sources{
+				system:      &net.Resolver{PreferGo: true, Dial: c.zone.dial},
+				inHostsFile: func(string) bool { return false },
+				fullNames:   servers.fullNames(c.host),
+			}.lookup(t.Context(), c.host)
+			requireResult(t, c.want, ips, err)
+		})
+	}
+}
