@@ -87,7 +87,8 @@ func TestDoubtfulDirectoryIsNotResumed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d, saved := testcluster.New(t, testcluster.Discover(2)).Up(), filepath.Join(t.TempDir(), "copy")
+				d := testcluster.New(t, testcluster.Discover(2)).Up()
+				saved := filepath.Join(d.NewDir(), "copy") // a rename needs the same file system
 				voter := d.Voters()[0]
 				synctest.Wait()
 				require.NoError(t, os.CopyFS(saved, os.DirFS(voter.Options.Dir)))
