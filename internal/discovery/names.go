@@ -117,7 +117,11 @@ func (in *Instance) localAddresses(listed []string) (local []string, err error) 
 	}
 	lookups.Wait()
 	for i, ips := range resolved {
-		if shared := checkUnshared(listed[i], ips, isOwn); shared != nil {
+		machines := ips
+		if len(listed) > 1 { // a hosts file may give this machine's name several loopback addresses
+			machines = slices.DeleteFunc(slices.Clone(ips), netip.Addr.IsLoopback)
+		}
+		if shared := checkUnshared(listed[i], machines, isOwn); shared != nil {
 			err = shared
 		} else if slices.ContainsFunc(ips, isOwn) {
 			local = append(local, listed[i])
@@ -135,11 +139,18 @@ func checkUnshared(address string, ips []netip.Addr, isOwn func(netip.Addr) bool
 }
 
 // isShared reports whether ips has an own address and another machine's of the same family. Loopback addresses stand for
-// a machine each.
+// a machine each, except for the two that Debian gives every machine.
 func isShared(ips []netip.Addr, isOwn func(netip.Addr) bool) bool {
+	isDebianDefault := func(ip netip.Addr) bool { return ip.String() == "127.0.0.1" || ip.String() == "127.0.1.1" }
 	return slices.ContainsFunc(ips, func(ip netip.Addr) bool {
 		return isOwn(ip) && slices.ContainsFunc(ips, func(other netip.Addr) bool {
-			return other != ip && other.Is4() == ip.Is4() && (!isOwn(other) || ip.IsLoopback() && other.IsLoopback())
+			switch {
+			case other == ip, other.Is4() != ip.Is4():
+				return false
+			case ip.IsLoopback() && other.IsLoopback():
+				return !isDebianDefault(ip) || !isDebianDefault(other)
+			}
+			return !isOwn(other)
 		})
 	})
 }

@@ -24,6 +24,7 @@ func TestOwnNameIsChecked(t *testing.T) {
 	const shared, loopback = "resolves to this machine and to others", `where other:7000 cannot reach it: set Listen to ":7000"`
 	for name, c := range map[string]struct{ own, inDNS, other, listen, want string }{
 		"two interfaces":               {own: "10.0.0.1 10.0.1.1"},
+		"both of Debian's entries":     {own: "127.0.0.1 127.0.1.1"},
 		"behind NAT":                   {own: "192.0.2.1"},
 		"a service":                    {own: "10.0.0.1 10.0.0.2", want: shared},
 		"a service on loopback":        {own: "127.0.1.1 127.0.1.2", want: shared},
@@ -52,6 +53,20 @@ func TestOwnNameIsChecked(t *testing.T) {
 				in.cfg.Engine.Lookup = lookupIn(nil)
 				require.Equal(t, err, in.checkOwnName(listed[0], listed, err), "while lookups fail")
 			}
+		})
+	}
+}
+
+func TestOwnNameHasSeveralHostsEntries(t *testing.T) {
+	for _, entries := range []string{"127.0.0.1 127.0.1.1", "127.0.0.1 127.0.0.2", "127.0.1.1 192.0.2.1"} {
+		runInBubble(t, entries, func(t *testing.T, f *fixture) {
+			in := f.open(1, func(cfg *Config) {
+				cfg.Engine.Lookup = lookupIn(map[string]string{"own": entries, "other": "192.0.2.2"})
+				cfg.Engine.InterfaceAddrs = func() ([]net.Addr, error) { return nil, nil }
+			})
+			local, err := in.localAddresses([]string{"other:7000", "own:7000"})
+			require.NoError(t, err)
+			require.Equal(t, []string{"own:7000"}, local)
 		})
 	}
 }
