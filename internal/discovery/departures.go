@@ -28,6 +28,8 @@ type sighting struct {
 	digest  string        // of the latest answer that the member itself is known to have got
 	answer  []string      // the first such answer that this instance has got too, or nil
 	endedIn string        // digest of an answer that another instance knows to be from after the member's end
+
+	isFromRecord bool // a former process made the sighting, and the member may have restarted since
 }
 
 // A sightingReport passes on a sighting.
@@ -58,7 +60,7 @@ func (all sightings) setMembers(c *cluster, members map[uint64]string, now time.
 	})
 	for id, address := range members {
 		key := memberKey{c.ID, id}
-		if all[key] == nil {
+		if all[key] == nil || all[key].isFromRecord {
 			all[key] = &sighting{since: now}
 		}
 		all[key].cluster, all[key].address = c, cmp.Or(address, all[key].address)

@@ -32,6 +32,7 @@ type record struct {
 	Age     time.Duration  `json:"age"`
 	Keys    []string       `json:"keys,omitempty"` // see Client.Keys
 	Replica *replicaRecord `json:"replica,omitempty"`
+	Known   *knownMembers  `json:"known,omitempty"`
 }
 
 // An owner has what two processes must share for one to be a restart of the other.
@@ -54,11 +55,20 @@ type replicaRecord struct {
 	Clock      int64         `json:"clock"` // in Unix milliseconds
 }
 
-// readRecord returns the record that o has left in dir, or nil if there is none or dir is a copy.
-func readRecord(dir string, o owner) *record {
+// parseRecord returns the record in dir, whoever has left it, or nil if there is none.
+func parseRecord(dir string) *record {
 	text, err := os.ReadFile(filepath.Join(dir, recordName))
 	r := new(record)
 	if err != nil || json.NewDecoder(bytes.NewReader(text)).Decode(r) != nil || r.Format != recordFormat {
+		return nil
+	}
+	return r
+}
+
+// readRecord returns the record that o has left in dir, or nil if there is none or dir is a copy.
+func readRecord(dir string, o owner) *record {
+	r := parseRecord(dir)
+	if r == nil {
 		return nil
 	}
 	stamp, _ := stampPaths(dir, r.Stamp)

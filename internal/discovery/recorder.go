@@ -33,6 +33,7 @@ func (in *Instance) loadRecord(address string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	r := in.dir.inherit(in.owner(address))
+	in.loadKnownMembers(address)
 	if dir := in.dir.lockedPath(); (r == nil || r.Replica == nil) && dir != "" && datadir.Exists(filepath.Join(dir, replicaDirName)) {
 		in.Log.Info(notResuming, "why", "it had stopped or was copied, or the machine's boot, Address, Cluster or Groups has changed")
 	}
@@ -75,7 +76,7 @@ func (in *Instance) writeRecord() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	in.mu.Lock()
-	r := record{Owner: in.owner(in.address), Age: in.ageLocked(), Keys: in.keysLocked(), Replica: in.replicaRecordLocked()}
+	r := record{Owner: in.owner(in.address), Age: in.ageLocked(), Keys: in.keysLocked(), Replica: in.replicaRecordLocked(), Known: in.knownMembersLocked()}
 	if in.leaving { // the next process may be a new version
 		r.Age = 0
 	}
@@ -134,6 +135,7 @@ func (in *Instance) eraseRecord() error {
 		return in.Err()
 	}
 	err := w.file.erase()
+	in.Changed.Notify() // recordLoop must write the known members again
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if err != nil && w.replica != nil && in.LeaseClock()-w.replica.LeaseClock-(in.Uptime()-in.list.askedAt) < 2*maxAnswerAge {

@@ -1,0 +1,88 @@
+package discovery
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// A restarted process must know the members that the former process knew. Otherwise a cached list that lacks them lets it
+// bootstrap a second cluster. See docs/design/discovery.md, "A restart keeps the known members".
+
+// knownMembers is the part of a record that has the instance's sightings.
+type knownMembers struct {
+	Members []knownMember `json:"members"`
+
+	// The time at which the members had their ages.
+	LeaseClock time.Duration `json:"lease_clock"`
+	Clock      int64         `json:"clock"` // in Unix milliseconds
+}
+
+type knownMember struct {
+	Cluster cluster       `json:"cluster"` // without its members
+	ID      uint64        `json:"id"`
+	Address string        `json:"address"`
+	Age     time.Duration `json:"age"` // a lower bound on the time since the member's process started
+}
+
+// knownMembersLocked returns the members to record, or nil if there are none.
+func (in *Instance) knownMembersLocked() *knownMembers {
+	if len(in.sightings) == 0 {
+		return nil
+	}
+	known := new(knownMembers)
+	for key, s := range in.sightings {
+		startedAt := s.since
+		if restartedAt, ok := in.promises[s.address]; ok { // the next process must keep this promise too
+			startedAt = max(startedAt, restartedAt)
+		}
+		c := *s.cluster
+		c.Members = nil
+		known.Members = append(known.Members, knownMember{Cluster: c, ID: key.replica, Address: s.address, Age: in.Uptime() - startedAt})
+	}
+	slices.SortFunc(known.Members, func(a, b knownMember) int { return cmp.Compare(a.Address, b.Address) })
+	// The clocks are read after the ages, so that a pause in between makes no member look older.
+	known.LeaseClock = in.LeaseClock()
+	known.Clock = in.Clock.Now().UnixMilli()
+	return known
+}
+
+// members returns the members that r names. Release 21f55865 records only those of the hosted replica, without ages.
+func (r *record) members() knownMembers {
+	if r.Known != nil {
+		return *r.Known
+	}
+	if r.Replica == nil || r.Replica.Cluster == nil {
+		return knownMembers{}
+	}
+	known := knownMembers{LeaseClock: r.Replica.LeaseClock, Clock: r.Replica.Clock}
+	for _, m := range r.Replica.Cluster.Members {
+		known.Members = append(known.Members, knownMember{Cluster: *r.Replica.Cluster, ID: m.ID, Address: m.Address})
+	}
+	return known
+}
+
+// loadKnownMembers reads the members that the former process at address has recorded. They can only prevent a bootstrap,
+// so they also count after a reboot, or if the directory is a copy.
+func (in *Instance) loadKnownMembers(address string) {
+	dir := in.dir.lockedPath()
+	if dir == "" {
+		return
+	}
+	r := parseRecord(dir)
+	if r == nil || r.Owner.Cluster != in.Cluster || r.Owner.Address != address {
+		return
+	}
+	known := r.members()
+	elapsed := in.LeaseClock() - known.LeaseClock
+	if r.Owner.Boot != in.cfg.Engine.BootID { // the lease clock starts again at a reboot
+		elapsed = in.Clock.Since(time.UnixMilli(known.Clock))
+	}
+	recordedAt := in.Uptime() - max(elapsed, 0)
+
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for _, m := range known.Members {
+		in.sightings[memberKey{m.Cluster.ID, m.ID}] = &sighting{cluster: &m.Cluster, address: m.Address, since: recordedAt - m.Age, isFromRecord: true}
+	}
+}

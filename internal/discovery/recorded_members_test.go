@@ -1,0 +1,57 @@
+//go:build unix
+
+package discovery
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+)
+
+// The voters at hosts 3 and 4 have just started. After its restart, the instance gets a cached list without them.
+func TestRestartKeepsTheKnownMembers(t *testing.T) {
+	const gap, obstacle = 10 * time.Second, "are not listed, but may be newer than a cached answer"
+	for name, restart := range map[string]func(*restartable){
+		"as a voter":        func(a *restartable) { a.invite(1, a.leader); a.record().restart(gap) },
+		"without a replica": func(a *restartable) { a.record().restart(gap) },
+		"twice":             func(a *restartable) { a.record().restart(gap / 2).record().restart(gap / 2) },
+		"after a reboot":    func(a *restartable) { a.boot = "another"; a.record().restart(gap) },
+		"from a record of 21f55865": func(a *restartable) {
+			a.invite(1, a.leader)
+			r := parseRecord(a.record().dir)
+			r.Known = nil
+			require.NoError(a.t, a.recorder.file.write(a.dir, *r))
+			a.restart(gap)
+		},
+		"after a promise to an old member": func(a *restartable) {
+			time.Sleep(time.Hour)
+			a.hear(&report{Instance: "restarted", Address: addr(3), Groups: 1, Resuming: true})
+			a.record().restart(gap)
+		},
+	} {
+		runInBubble(t, name, func(t *testing.T, f *fixture) {
+			a := &restartable{f: f, dir: t.TempDir(), boot: "boot", leader: leaderReport(clusterOf(1, 1, 1, 3, 4), 3), witness: f.open(2)}
+			a.start().follow(a.leader)
+			restart(a)
+			a.settle(1)
+			a.requireWaits(obstacle)
+			require.ErrorContains(t, a.offer(proposedBy(2, 2), a.report()), obstacle)
+
+			time.Sleep(maxAnswerAge - gap - a.Uptime() - time.Second)
+			a.answer(1)
+			a.requireWaits(obstacle)
+			time.Sleep(time.Second + time.Millisecond)
+			a.answer(1)
+			a.requireFounds()
+		})
+	}
+}
+
+func TestGoldenKnownMembers(t *testing.T) {
+	testenv.RequireReleasedJSON(t, "testdata/known-members-1.json", knownMembers{
+		Members: []knownMember{{Cluster: *clusterOf(1, 2), ID: 3, Address: "a:1", Age: 4}}, LeaseClock: 5, Clock: 6,
+	})
+}
