@@ -62,6 +62,8 @@ type ReplicaConfig struct {
 	Restore    *backup.Restoration // set for the founder
 	ClaimsFrom int64               // see protocol.Welcome
 
+	// MayServe reports whether the replica may hand out a lease at this moment.
+	MayServe func() bool
 	// GuardLink wraps the replica's end of a link, so that it fails while the replica may not serve.
 	GuardLink func(link.Stream) link.Stream
 	// Links ends when the replica must stop serving clients.
@@ -152,7 +154,10 @@ func (in *Instance) hostLocked(id uint64, useDir useFunc, configure func(*Replic
 	h := &hosted{id: id, cluster: c, retire: make(chan struct{}, 1), done: make(chan struct{}), state: replicaState{ID: id}}
 	h.ctx, h.stop = context.WithCancelCause(in.following.ctx)
 	h.links, h.stopLinks = context.WithCancel(h.ctx)
-	cfg := ReplicaConfig{Engine: in.cfg.Engine, ClaimsFrom: c.Start, Links: h.links, GuardLink: func(s link.Stream) link.Stream { return guardedLink{s, in} }}
+	// The instance may serve again once it has given this replica up, so the replica is checked last.
+	mayServe := func() bool { return in.MayServe() && h.ctx.Err() == nil }
+	cfg := ReplicaConfig{Engine: in.cfg.Engine, ClaimsFrom: c.Start, Links: h.links, MayServe: mayServe}
+	cfg.GuardLink = func(s link.Stream) link.Stream { return guardedLink{s, mayServe} }
 	e := &cfg.Engine
 	e.Cluster += "/" + c.ID // replicas of different foundings reject each other
 	e.ReplicaID, e.Address, e.Restore, e.RememberedIDs = id, in.address, "", members.RememberedIDs

@@ -79,11 +79,11 @@ func (in *Instance) hasNoSuccessorLocked(since time.Duration) bool {
 // A guardedLink is the replica's end of a link. It fails while the replica may not serve.
 type guardedLink struct {
 	link.Stream
-	in *Instance
+	mayServe func() bool
 }
 
 func (l guardedLink) Send(frame []byte) error {
-	if !l.in.MayServe() {
+	if !l.mayServe() {
 		l.Close()
 		return errPaused
 	}

@@ -59,10 +59,6 @@ func TestWhichForwardedCallsAreRepeated(t *testing.T) {
 			<-ctx.Done()
 			return nil
 		}, RetryAfterFailure, errs.ErrNoQuorum},
-		"is paused": {func(_ context.Context, voter *testInstance) error {
-			voter.pause.servesUntil.Store(0)
-			return nil
-		}, RetryAfterFailure, errs.ErrNoQuorum},
 		"hangs": {func(ctx context.Context, _ *testInstance) error { <-ctx.Done(); return nil }, RetryHedged, context.DeadlineExceeded},
 	} {
 		for retry := range RetryHedged + 1 {

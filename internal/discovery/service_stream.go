@@ -172,9 +172,6 @@ func (in *Instance) serveServiceCall(ctx context.Context, h *hosted, request ser
 	}
 	var out bytes.Buffer
 	err := h.replica.Call(ctx, request.Body, &out)
-	if err == nil && !in.MayServe() { // a waiting call renews its session, so its lease could outlast another cluster's grace period
-		err = errors.New("it was paused or isolated during the call")
-	}
 	if err != nil {
 		return serviceFrame{ID: request.ID, Error: strings.TrimPrefix(err.Error(), ErrNotServing.Error()+": "), Refused: errors.Is(err, ErrNotServing)}
 	}

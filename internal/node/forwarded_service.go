@@ -112,13 +112,15 @@ func (h *hostedReplica) serveForwarded(ctx context.Context, q *serviceRequest, o
 		return fmt.Errorf("%w: %w", discovery.ErrNotServing, err)
 	}
 	caller := &link.Caller{Name: string(q.CallerName), Host: q.CallerHost, MaxClients: q.MaxClients, Quotas: q.Quotas}
-	r, err := q.run(ctx, h.Service.HostingForwarded(caller, q.Age))
+	r, err := q.run(ctx, guardedService{h.Service.HostingForwarded(caller, q.Age), h.mayServe})
 	switch {
 	case err == nil:
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case h.Err() != nil, errors.Is(err, errs.ErrClosed), errors.Is(err, errs.ErrRemoved):
 		return errors.New("its replica has stopped")
+	case errors.Is(err, errLeaseWithheld):
+		return errors.New("it was paused or isolated during the call")
 	case errors.Is(err, discovery.ErrNotServing):
 		return err
 	default:

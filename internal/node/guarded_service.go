@@ -2,29 +2,81 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"time"
 
+	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
-// A guardedService withholds a grant if the instance was paused or isolated during the call. A waiting call renews its
-// session, so its lease could outlast the grace period of another cluster.
+// errLeaseWithheld matches ErrNoQuorum, which makes a remote caller try another address.
+var errLeaseWithheld = fmt.Errorf("%w: the replica was paused, isolated or stopped during the call", errs.ErrNoQuorum)
+
+// A guardedService is the lock service of a hosted replica, for both direct and forwarded calls. It withholds a lease if
+// the replica may no longer serve when the call ends. A lease includes the time that its call took, so it could outlast
+// the grace period of a cluster that has replaced this one.
 type guardedService struct {
-	link.NumberedHosting
+	service  link.NumberedHosting // not embedded, so that a new method cannot bypass the guard
 	mayServe func() bool
 }
 
+// guard must run after the lease was computed. A later pause only uses the lease up.
+func (s guardedService) guard(lease time.Duration, err error) (time.Duration, error) {
+	if err == nil && !s.mayServe() {
+		return 0, errLeaseWithheld
+	}
+	return lease, err
+}
+
+func (s guardedService) Open(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
+	id, lease, err := s.service.Open(ctx, owner, ttl)
+	lease, err = s.guard(lease, err)
+	return id, lease, err
+}
+
+func (s guardedService) OpenNumbered(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
+	id, lease, err := s.service.OpenNumbered(ctx, owner, ttl)
+	lease, err = s.guard(lease, err)
+	return id, lease, err
+}
+
+func (s guardedService) KeepAlive(ctx context.Context, id string) (time.Duration, error) {
+	return s.guard(s.service.KeepAlive(ctx, id))
+}
+
+func (s guardedService) Renew(ctx context.Context, id string) (time.Duration, []link.Claim, error) {
+	lease, lost, err := s.service.Renew(ctx, id)
+	lease, err = s.guard(lease, err)
+	return lease, lost, err
+}
+
 func (s guardedService) Acquire(ctx context.Context, id, name string, wait time.Duration, options any) (link.Grant, error) {
-	return s.check(s.NumberedHosting.Acquire(ctx, id, name, wait, options))
+	return s.AcquireClaim(ctx, id, link.Claim{Name: name}, wait, options)
 }
 
 func (s guardedService) AcquireClaim(ctx context.Context, id string, c link.Claim, wait time.Duration, options any) (link.Grant, error) {
-	return s.check(s.NumberedHosting.AcquireClaim(ctx, id, c, wait, options))
+	grant, err := s.service.AcquireClaim(ctx, id, c, wait, options)
+	if _, err := s.guard(grant.Lease, err); err != nil {
+		return link.Grant{Waiting: grant.Waiting}, err
+	}
+	return grant, nil
 }
 
-func (s guardedService) check(grant link.Grant, err error) (link.Grant, error) {
-	if err == nil && !s.mayServe() {
-		return link.Grant{}, errHostsNoReplica
-	}
-	return grant, err
+// The remaining calls return no lease.
+
+func (s guardedService) Close(ctx context.Context, id string) error {
+	return s.service.Close(ctx, id)
+}
+
+func (s guardedService) Release(ctx context.Context, id, name string, token fencing.Token) error {
+	return s.service.Release(ctx, id, name, token)
+}
+
+func (s guardedService) ReleaseClaim(ctx context.Context, id string, c link.Claim, token fencing.Token) error {
+	return s.service.ReleaseClaim(ctx, id, c, token)
+}
+
+func (s guardedService) Page(ctx context.Context, prefix, after string) (any, error) {
+	return s.service.Page(ctx, prefix, after)
 }

@@ -19,6 +19,8 @@ type hostedReplica struct {
 	*Replica
 	node  *Node
 	links context.Context // see discovery.ReplicaConfig.Links
+
+	mayServe func() bool // see discovery.ReplicaConfig.MayServe
 }
 
 // openHosted starts a replica for an instance with the configuration c.
@@ -30,7 +32,7 @@ func openHosted(c Config, cfg discovery.ReplicaConfig, open Opener) (discovery.R
 		return nil, err
 	}
 	r.Roster.RecordHistory()
-	return &hostedReplica{r, n, cfg.Links}, nil
+	return &hostedReplica{r, n, cfg.Links, cfg.MayServe}, nil
 }
 
 func (h *hostedReplica) RaftState() discovery.RaftState {

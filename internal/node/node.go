@@ -183,7 +183,7 @@ func (n *Node) LockService(caller *link.Caller) link.NumberedHosting {
 		return role.Service.Hosting(caller)
 	case *Instance:
 		if h := role.hosted(); h != nil && (h.local.Manager.IsReady() || !n.manager.IsReady()) {
-			return guardedService{h.Service.Hosting(caller), role.discovery.MayServe}
+			return guardedService{h.Service.Hosting(caller), h.mayServe}
 		}
 		return forwardingService{n, caller}
 	}
