@@ -31,8 +31,19 @@ func (in *Instance) listen(address string) error {
 	if err != nil {
 		return err
 	}
-	in.serveAt(listener)
+	if in.listener != nil {
+		in.listener.replace(listener)
+		return nil
+	}
+	in.listener = &movableListener{listener: listener}
+	in.serveAt(in.listener)
 	return nil
+}
+
+// listenAsListed binds an entry of the list.
+func (in *Instance) listenAsListed(address string) error {
+	host, port, _ := net.SplitHostPort(address)
+	return in.listen(net.JoinHostPort(in.hostAsListed(host), port))
 }
 
 // serveAt replaces the transport with one that accepts from listener, or only dials if that is nil.
@@ -53,14 +64,19 @@ func (in *Instance) findAddress(listed []string) {
 	in.mu.Lock()
 	address, last, isChecked := in.address, in.addressErr, in.isSteadyLocked() || slices.Equal(listed, in.checkedList)
 	isListed := slices.Contains(listed, address)
+	hasLostIP := in.hasLostIP
 	in.moving = in.moving && !isListed
 	in.mu.Unlock()
 	var err error
 	switch {
 	case address == "":
 		err = in.takeAddress(listed)
+	case hasLostIP && ipOf(address).IsValid():
+		err = in.moveNow(in.alternativesTo(address, listed))
+	case hasLostIP:
+		err = in.bindNameAgain(address)
 	case !isListed && in.cfg.Engine.Address == "":
-		err = in.changeFamily(address, listed)
+		err = in.replaceUnlistedAddress(address, listed)
 	case !ipOf(address).IsValid() && (last != nil || !isChecked):
 		err, in.checkedList = in.checkOwnName(address, listed, last), listed
 	}
@@ -75,8 +91,7 @@ func (in *Instance) takeAddress(candidates []string) error {
 	local, err := in.localAddresses(candidates)
 	for _, candidate := range local {
 		if listen := in.cfg.Engine.Listen; listen == "" {
-			host, port, _ := net.SplitHostPort(candidate)
-			err = in.listen(net.JoinHostPort(in.hostAsListed(host), port))
+			err = in.listenAsListed(candidate)
 		} else if err = nil; !accepts(listen, candidate) {
 			err = fmt.Errorf("this machine is listed as %s, but Listen is %q: set Address to where the other instances dial this one", abbreviate(local), listen)
 		}
@@ -92,42 +107,19 @@ func (in *Instance) takeAddress(candidates []string) error {
 func (in *Instance) setAddress(address string) {
 	in.mu.Lock()
 	isFirst := in.address == ""
-	in.resuming = nil // the replica is known by the former address
 	in.mu.Unlock()
 	if isFirst {
 		in.loadRecord(address)
 	}
+	in.watchOwnIP(address)
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.address, in.moving = address, false; in.hosted != nil || in.founding { // begun since changeFamily looked
-		in.stopFoundingLocked()
+	if !isFirst {
+		in.leaveAddressLocked()
 	}
+	in.address = address
 	delete(in.contacts, address)
 	in.revision++
-}
-
-// changeFamily moves the instance to its address of the other IP family, if the list has that in place of address. A and
-// AAAA records are cached separately, so the first answer may have lacked one kind. Any other local address may be
-// meant for another instance.
-func (in *Instance) changeFamily(address string, listed []string) error {
-	own, err := netip.ParseAddrPort(address)
-	local, _ := in.localAddresses(slices.DeleteFunc(slices.Clone(listed), func(candidate string) bool {
-		other, otherErr := netip.ParseAddrPort(candidate)
-		listen := cmp.Or(in.cfg.Engine.Listen, candidate)
-		return err != nil || otherErr != nil || other.Port() != own.Port() || other.Addr().Is4() == own.Addr().Is4() || !accepts(listen, candidate)
-	}))
-	in.mu.Lock()
-	h := in.hosted
-	// A voter first hands over its vote, which one odd answer must not cause.
-	in.moving = len(local) > 0 && h != nil && !in.list.has(address) && in.list.settled(maxAnswerAge)
-	if in.moving && in.list.settled(maxAnswerAge+stuckFactor*in.unit()) { // there is no quorum, or no substitute
-		h.stop(errAbandoned)
-	}
-	in.mu.Unlock()
-	if h != nil {
-		return nil
-	}
-	return in.takeAddress(local)
 }
 
 // accepts reports whether a listener at listen gets the connections to address, which is one of this machine's.

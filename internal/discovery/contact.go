@@ -19,6 +19,7 @@ type contact struct {
 	promise         *promise // and its Promise, if that is to this process
 	promisedTo      string   // the latest process at the address to which this instance has made one
 	heardAt         time.Duration
+	answeringSince  time.Duration // of the first report after the latest silence
 	runningAt       time.Duration // of the latest report of a running replica
 	err             error         // why the latest exchange has failed, unless a report has arrived since
 	failedAt        time.Duration

@@ -154,6 +154,9 @@ func (in *Instance) observe(m *message) {
 		return // it was overtaken on another stream
 	}
 	c.report, c.listsUs, c.heardAt, c.err = r, m.ListsYou, in.Uptime(), nil
+	if before == nil {
+		c.answeringSince = c.heardAt
+	}
 	in.learnNamesLocked(r)
 	if r.running() {
 		c.runningAt = c.heardAt

@@ -82,7 +82,10 @@ func (in *Instance) maybeFoundLocked() {
 		if r := in.reportFromLocked(address); r == nil {
 			silent = append(silent, in.describeSilenceLocked(address))
 		} else if address != in.address {
-			reports = append(reports, r)
+			// Voters cannot elect a leader while they are cut off, so that time does not count against them.
+			judged := *r
+			judged.Quiet = min(r.Quiet, in.Uptime()-in.contacts[address].answeringSince)
+			reports = append(reports, &judged)
 		}
 	}
 	switch {
@@ -156,6 +159,12 @@ func (in *Instance) found(ctx context.Context, c *cluster, others []*report, clo
 		cfg.Restore = in.restorationLocked(carryovers)
 		cfg.Restore.ClockOffset = clockOffset
 	})
+}
+
+// isStartingClusterLocked reports whether this instance is the founder of a cluster that grants no locks yet.
+func (in *Instance) isStartingClusterLocked() bool {
+	hostsReplica := in.hosted != nil && in.hosted.ctx.Err() == nil
+	return !in.following.ran && (in.founding || hostsReplica)
 }
 
 // stopFoundingLocked ends this instance's part as the first voter of a cluster that has not run. Its next report shows

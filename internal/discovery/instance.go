@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"net/netip"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -62,14 +63,17 @@ type Instance struct {
 	replan    chan struct{}                  // makes a leader plan the members now
 	joined    chan struct{}                  // see Joined
 
-	tableTimeout    raft.Timeout // for the leader's table of instances
-	lookupInstances lookupFunc   // doubts the hosts file; nil on a simulated network
-	checkedList     []string     // the answer by which the own name was last checked; only listLoop uses it
+	tableTimeout    raft.Timeout     // for the leader's table of instances
+	lookupInstances lookupFunc       // doubts the hosts file; nil on a simulated network
+	checkedList     []string         // the answer by which the own name was last checked; only listLoop uses it
+	listener        *movableListener // nil until the instance listens; after New, only listLoop uses it
+	ownIP           netip.Addr       // see watchOwnIP; after New, only listLoop uses it
 
 	mu          sync.Mutex // guards the fields below; acquired before the mutexes of the client
 	address     string     // "" until it is found in the list
 	addressErr  error      // why there is no address, or why it is not this instance's alone
 	moving      bool       // the list has this machine under another address, which the instance takes once it hosts no replica
+	hasLostIP   bool       // the machine no longer has ownIP
 	label       label
 	list        list
 	contacts    map[string]*contact // the other instances, by address

@@ -62,14 +62,6 @@ func addDualStack(d *testcluster.Cluster, n int) {
 			own, _ := platform.InterfaceAddrs()
 			own = append(own, &net.IPNet{IP: ip.AsSlice(), Mask: net.CIDRMask(64, 128)})
 			platform.InterfaceAddrs = func() ([]net.Addr, error) { return own, nil }
-			var last net.Listener
-			platform.NetListen = func(address string) (_ net.Listener, err error) {
-				if last != nil { // a simulated listener takes its port on all addresses
-					_ = last.Close()
-				}
-				last, err = in.Host.Listen(address)
-				return last, err
-			}
 		}
 		in.Start()
 	}

@@ -137,7 +137,7 @@ func normalize(answer []string) (addresses []string, err error) {
 		return nil, errors.New("the list of Discover is empty: it must name every instance, this one included")
 	}
 	for _, address := range answer {
-		hostport.Check(func(format string, args ...any) { err = cmp.Or(err, fmt.Errorf(format, args...)) }, "Discover has returned", address)
+		hostport.Check(func(format string, args ...any) { err = cmp.Or(err, fmt.Errorf(format, args...)) }, "an address from Discover", address)
 		addresses = append(addresses, hostport.Canonical(address))
 	}
 	if err != nil {
@@ -151,6 +151,7 @@ func normalize(answer []string) (addresses []string, err error) {
 func (in *Instance) listLoop() {
 	var timeout raft.Timeout
 	for hasAnswered, isSteady := false, false; ; {
+		in.checkOwnIP() // first, since Discover may hang without a network
 		askedAt := in.Uptime()
 		addresses, err := in.discover(&timeout)
 		if err == nil {
@@ -189,6 +190,10 @@ func (in *Instance) recordAnswer(addresses []string, err error, askedAt time.Dur
 	}
 	if !in.list.has(in.address) {
 		in.absentAt = in.Uptime()
+		if in.isStartingClusterLocked() { // the listed instances may bootstrap a cluster without this one
+			in.Log.Warn("the list no longer names this instance: giving up the new cluster", "address", in.address)
+			in.stopFoundingLocked()
+		}
 	}
 	in.forgetDelistedLocked()
 }

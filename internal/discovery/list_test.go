@@ -53,3 +53,8 @@ func TestNormalize(t *testing.T) {
 	_, err = normalize([]string{addr(1), "host:port"})
 	require.ErrorContains(t, err, "host:port")
 }
+
+func TestEmptyEntryOfTheListIsExplained(t *testing.T) {
+	_, err := normalize([]string{addr(1), ""})
+	require.EqualError(t, err, "an address from Discover is empty: must be host:port")
+}

@@ -51,6 +51,7 @@ func TestIsolatedVoter(t *testing.T) {
 			in.mu.Lock()
 			defer in.mu.Unlock()
 			in.following.leader = addr(1)
+			in.following.ran = true
 		}
 		lead()
 		in.answer(2)

@@ -107,8 +107,7 @@ func (in *Instance) yieldLocked(r *report) {
 		in.replaced = f.cluster.ID
 		in.abandonLocked()
 	case !f.ran:
-		isStarting := in.founding || in.hosted != nil && in.hosted.ctx.Err() == nil
-		if isStarting && (r.follows(f.cluster) && r.Rival != "" || in.showsRivalLocked(r) && in.mayBelongLocked(r)) {
+		if in.isStartingClusterLocked() && (r.follows(f.cluster) && r.Rival != "" || in.showsRivalLocked(r) && in.mayBelongLocked(r)) {
 			in.Log.Warn("another cluster is running: giving up the new one", "address", r.Address, "instance", r.name())
 			in.stopFoundingLocked()
 		}

@@ -75,6 +75,9 @@ func (h *Host) establish(to netip.AddrPort) (*conn, error) {
 		return nil, nil
 	}
 	l := other.listeners[to.Port()]
+	if l != nil && l.boundIP.IsValid() && h.net.owners[l.boundIP] != other {
+		l = nil
+	}
 	if l == nil && other.proxy == nil {
 		return nil, os.NewSyscallError("connect", syscall.ECONNREFUSED)
 	}

@@ -1,0 +1,130 @@
+package discovery
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+)
+
+// This file moves a running instance to another address. See docs/design/discovery.md, "A change of address".
+
+// watchOwnIP chooses the IP address that checkOwnIP looks for. There is none if the options fix the IP address, or if any
+// will do.
+func (in *Instance) watchOwnIP(address string) {
+	var ip netip.Addr
+	switch e, isName := &in.cfg.Engine, !ipOf(address).IsValid(); {
+	case isName && e.Listen == e.Address: // the instance has bound the name
+		ip = ipOf(in.listener.Addr().String())
+	case e.Address == "":
+		ip = ipOf(address)
+	}
+	in.ownIP = netip.Addr{}
+	if isOwn, err := in.ownIPs(); err == nil && isOwn(ip) { // some sandboxes hide their interfaces
+		in.ownIP = ip
+	}
+}
+
+// checkOwnIP notes whether the machine still has the IP address at which the instance is reached.
+func (in *Instance) checkOwnIP() {
+	isLost := false
+	if in.ownIP.IsValid() {
+		isOwn, err := in.ownIPs()
+		if err != nil {
+			return // the last result stands
+		}
+		isLost = !isOwn(in.ownIP)
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.hasLostIP = isLost
+}
+
+// bindNameAgain listens at the new IP address of an instance that is listed by name. Its replica keeps running, since the
+// other instances know it by that name.
+func (in *Instance) bindNameAgain(address string) error {
+	ips := in.resolve(in.cfg.Engine.Lookup, address)
+	if len(ips) == 0 || slices.Contains(ips, in.ownIP) || slices.ContainsFunc(ips, netip.Addr.IsLoopback) {
+		return fmt.Errorf("this machine no longer has the address %v, and %s does not resolve to a new one yet", in.ownIP, address)
+	}
+	if err := in.listenAsListed(address); err != nil {
+		return err
+	}
+	in.watchOwnIP(address)
+	return nil
+}
+
+// replaceUnlistedAddress moves the instance if an earlier answer has misled it. That answer may have come from a wildcard
+// record for loopback. Or it may have lacked one IP family, since A and AAAA records are cached separately. In any other
+// case, a listed address of this machine may be meant for another instance.
+func (in *Instance) replaceUnlistedAddress(address string, listed []string) error {
+	alternatives := in.alternativesTo(address, listed)
+	if isLoopback(address) && !slices.ContainsFunc(listed, isLoopback) {
+		return in.moveNow(alternatives)
+	}
+	isSameFamily := func(other string) bool { return ipOf(other).Is4() == ipOf(address).Is4() }
+	return in.moveAfterHandover(address, slices.DeleteFunc(alternatives, isSameFamily))
+}
+
+func isLoopback(address string) bool { return ipOf(address).IsLoopback() }
+
+// alternativesTo returns the listed IP addresses of this machine that could take the place of address.
+func (in *Instance) alternativesTo(address string, listed []string) []string {
+	own, err := netip.ParseAddrPort(address)
+	if err != nil {
+		return nil
+	}
+	var candidates []string
+	for _, candidate := range listed {
+		other, err := netip.ParseAddrPort(candidate)
+		if err != nil || other.Port() != own.Port() {
+			continue
+		}
+		// Every instance would find itself at a loopback address, and bootstrap a cluster of its own.
+		leavesNetwork := isLoopback(candidate) && !isLoopback(address)
+		if !leavesNetwork && accepts(cmp.Or(in.cfg.Engine.Listen, candidate), candidate) {
+			candidates = append(candidates, candidate)
+		}
+	}
+	local, _ := in.localAddresses(candidates) // the next answer brings another attempt
+	return local
+}
+
+// moveNow takes one of the addresses, if there is any. That stops the hosted replica, which nobody can reach anyway.
+func (in *Instance) moveNow(addresses []string) error {
+	if len(addresses) == 0 {
+		return nil
+	}
+	return in.takeAddress(addresses)
+}
+
+// moveAfterHandover takes one of the alternatives to address, once the instance hosts no replica.
+func (in *Instance) moveAfterHandover(address string, alternatives []string) error {
+	in.mu.Lock()
+	h := in.hosted
+	// A voter first hands over its vote, which one odd answer must not cause.
+	in.moving = len(alternatives) > 0 && h != nil && !in.list.has(address) && in.list.settled(maxAnswerAge)
+	if in.moving && in.list.settled(maxAnswerAge+stuckFactor*in.unit()) { // there is no quorum, or no substitute
+		h.stop(errAbandoned)
+	}
+	in.mu.Unlock()
+	if h != nil {
+		return nil
+	}
+	return in.moveNow(alternatives)
+}
+
+// leaveAddressLocked gives up all that is tied to the present address. The instance keeps what it knows of other members.
+func (in *Instance) leaveAddressLocked() {
+	in.giveUpResumingLocked("the instance has another address")
+	in.stopFoundingLocked() // and any hosted replica
+	in.absentAt = in.Uptime()
+	in.moving = false
+
+	// A cluster that never ran has no member but its founder, so nobody needs to wait for a list that names a successor.
+	f := &in.following
+	if !f.ran && f.cluster.voters()[founderID] == in.address {
+		delete(in.sightings, memberKey{f.cluster.ID, founderID})
+		in.abandonLocked()
+	}
+}

@@ -1,0 +1,122 @@
+package discovery_test
+
+import (
+	"net/netip"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+)
+
+func renumber(in *testcluster.Node) {
+	in.Address = netip.AddrPortFrom(in.Host.Renumber(), 7000).String()
+}
+
+func listLoopback(*testcluster.Node) ([]string, error) { return []string{"127.0.0.1:7000"}, nil }
+
+func TestInstanceTakesItsNewAddress(t *testing.T) {
+	testenv.SkipSlow(t)
+	for _, listen := range []string{"", ":7000"} {
+		t.Run("Listen="+listen, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d := testcluster.New(t, testcluster.Discover(3), func(o *quorumlock.Options) { o.Listen = listen }).Up()
+				moved := d.Nodes[0]
+				held := d.Nodes[1].Hold("name")
+				renumber(moved)
+				listOnly(d, d.Nodes...)
+				time.Sleep(5 * time.Second) // until the instances have noticed
+				d.AwaitHealthy(20 * time.Second)
+				s := moved.Status()
+				require.Equal(t, moved.Address, s.Voters[s.ReplicaID])
+				moved.RequireLocks(20 * time.Second)
+				require.NoError(t, held.Validate(t.Context()))
+			})
+		})
+	}
+}
+
+func TestListedNamesGetNewAddresses(t *testing.T) {
+	testenv.SkipSlow(t)
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(3))
+		var names []string
+		for _, in := range d.Nodes {
+			names = append(names, in.Hostname+":7000")
+		}
+		d.Nodes[0].Options.Address = names[0]
+		d.List.AnswerWith(func(*testcluster.Node) ([]string, error) { return names, nil })
+		before := d.Up().Nodes[0].Status()
+		for _, in := range d.Nodes {
+			d.Net.SetName(in.Hostname, in.Host.Renumber())
+		}
+		time.Sleep(5 * time.Second) // until the instances have noticed
+		d.AwaitHealthy(time.Minute)
+		require.Equal(t, before.ClusterID, d.Nodes[0].Status().ClusterID)
+	})
+}
+
+// Docker delists a container when it is disconnected, and the container's own lookups fail.
+func TestDisconnectedOnlyVoterStopsServing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(2)).Up()
+		time.Sleep(30 * time.Second) // no cache explains a list that lacks the voter
+		voter := d.Voters()[0]
+		other := d.Except(voter)[0]
+		held := voter.Hold("name")
+		heal := d.Partition(voter)
+		renumber(voter)
+		d.List.AnswerWith(func(asker *testcluster.Node) ([]string, error) {
+			if asker == voter {
+				return nil, nil
+			}
+			return []string{other.Address}, nil
+		})
+		next := other.Hold("name")
+		require.ErrorIs(t, held.Err(), quorumlock.ErrLost)
+
+		heal()
+		listOnly(d, d.Nodes...)
+		d.AwaitHealthy(time.Minute)
+		require.NoError(t, next.Validate(t.Context()))
+	})
+}
+
+func TestInstancesLeaveLoopback(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(0))
+		d.List.AnswerWith(listLoopback)
+		d.Add(2)
+		time.Sleep(5 * time.Second)
+		d.List.AnswerWith(nil)
+		d.AwaitHealthy(foundingTime + 2*time.Second)
+	})
+}
+
+func TestInstanceNeverMovesToLoopback(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(2))
+		in := d.Nodes[0].Start()
+		renumber(in)
+		d.List.AnswerWith(listLoopback)
+		requireWaits(in, "the list of Discover, [127.0.0.1:7000], lacks")
+	})
+}
+
+func TestNewClusterGrantsNothingOnceItIsUnlisted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(1))
+		founder := d.Nodes[0].Start()
+		time.Sleep(10 * time.Second) // late in the grace period
+		require.Len(t, founder.Status().Voters, 1)
+		listOnly(d, d.Schedule())
+		requireWaits(founder, "lacks "+founder.Address)
+
+		listOnly(d, founder)
+		d.AwaitHealthy(foundingTime + 2*time.Second)
+	})
+}
