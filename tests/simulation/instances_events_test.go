@@ -49,6 +49,14 @@ func (w *fleet) happen(e Event) {
 		w.restartPods(e, d, pods)
 	case growThenCut:
 		w.growThenCut(d)
+	case lateRecord:
+		w.startBeforeRecord(d)
+	case restartBehindCut:
+		w.restartBehindCut(d)
+	case totalOutage:
+		w.cutAllOff(d, pods)
+	case changedAddress:
+		w.changeAddresses(d, pods)
 	case wrongList:
 		w.misleadPods(e, d, pick(d, some, some, pods))
 	case forcedDelete:

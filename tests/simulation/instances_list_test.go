@@ -19,6 +19,8 @@ type listTrouble struct {
 	how  listFault
 	at   moment // of the answer, for listPinned
 	side []*pod // those that a wrong list sets apart
+
+	answer []string // for listFixed
 }
 
 type listFault string
@@ -30,6 +32,7 @@ const (
 	listJumps  listFault = "jumps"     // each answer has another age, as from several caches
 	listCached listFault = "is cached" // by two name servers, whose entries expire in turn
 	listPinned listFault = "is pinned"
+	listFixed  listFault = "is fixed" // the event supplies the answer, which excuses no second cluster
 )
 
 // These faults break the assumption of discovery.
@@ -90,6 +93,8 @@ func (w *fleet) discoverFor(p *pod, d dice) func(context.Context) ([]string, err
 			return nil, errors.New("no name server")
 		case listEmpty:
 			return nil, nil
+		case listFixed:
+			return trouble.answer, nil
 		case listHangs:
 			<-ctx.Done()
 			return nil, ctx.Err()

@@ -54,7 +54,7 @@ const lastShutdown feature = "last shutdown"
 // misledFounding records a founding from a list that lacks a running instance.
 const misledFounding feature = "misled founding"
 
-var instanceFaults = append([]feature{crashSome, crashVoters, crashAll, strandHolder, growThenCut, cut, freeze, wrongList, forcedDelete, secondDeployment, skewedClock, failingDisk}, restartFaults...)
+var instanceFaults = slices.Concat([]feature{crashSome, crashVoters, crashAll, strandHolder, growThenCut, cut, freeze, wrongList, forcedDelete, secondDeployment, skewedClock, failingDisk}, restartFaults, networkFaults)
 
 var instanceOdds = []featureOdds{
 	{discovery, 1, 0}, {strictTier, .9, 0}, {fastTier, .7, 0}, {longHolds, .8, 0}, {ownSessions, .7, 0}, {groups, .15, 0}, {clockRates, .3, 0},
