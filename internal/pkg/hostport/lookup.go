@@ -17,7 +17,7 @@ func LookupInstances(ctx context.Context, host string) ([]netip.Addr, error) {
 	servers := systemNameServers()
 	return sources{
 		system: net.DefaultResolver, inHostsFile: inHostsFile, interfaceAddrs: net.InterfaceAddrs,
-		askNameServers: servers.lookup, fullNames: servers.fullNames(host),
+		askNameServers: servers.lookup, searchDomains: servers.config.Search, fullNames: servers.fullNames(host),
 	}.lookup(ctx, host)
 }
 
@@ -31,6 +31,7 @@ type sources struct {
 	inHostsFile    func(host string) bool
 	interfaceAddrs func() ([]net.Addr, error)
 	askNameServers func(ctx context.Context, host string) ([]netip.Addr, error)
+	searchDomains  []string
 	fullNames      []string // of the host, in the order of the search
 }
 

@@ -9,6 +9,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/miekg/dns"
 )
 
 // The system's resolver moves on to the next search domain when a query fails. The same name may belong to another
@@ -16,27 +18,26 @@ import (
 
 // search returns the addresses of the first of s.fullNames that has records.
 func (s sources) search(ctx context.Context, host string) ([]netip.Addr, error) {
+	var passedOver []string
 	for i, name := range s.fullNames {
-		domain := strings.TrimPrefix(name, strings.TrimSuffix(host, ".")+".")
-		if domain == "" && i == len(s.fullNames)-1 {
+		if name == dns.Fqdn(host) && i == len(s.fullNames)-1 {
 			break // no domain is left to move on to
 		}
 		ips, err := s.lookupFullName(ctx, name)
-		if errors.Is(err, errNoRecords) {
-			continue
+		if err == nil {
+			return s.checkLoopback(ctx, host, name, ips, passedOver)
 		}
-		if err != nil {
+		if !errors.Is(err, errNoRecords) {
 			return nil, fmt.Errorf("%w. No other search domain is tried after a failure. To skip the search, write the full name with a trailing dot", err)
 		}
-		isFallback := i > 0 && domain != ""
-		if isFallback && allLoopback(ips) && s.mayHideLateRecord(ctx, domain, s.fullNames[:i]) {
-			return nil, fmt.Errorf("%q has no record yet, and the search domain %q maps the name to loopback, %v, where each instance would find only itself. "+
-				"For a single instance, use localhost or %q", s.fullNames[0], domain, ips, name)
-		}
-		return ips, nil
+		passedOver = append(passedOver, name)
 	}
 	// The system may also know the name from another source, such as multicast DNS.
-	return s.askSystem(ctx, host)
+	ips, err := s.askSystem(ctx, host)
+	if err != nil {
+		return nil, err
+	}
+	return s.checkLoopback(ctx, host, dns.Fqdn(host), ips, passedOver)
 }
 
 // lookupFullName returns errNoRecords only if the name server has said so for both IP families.
@@ -63,13 +64,34 @@ func isNotFound(err error) bool {
 	return ok && dnsErr.IsNotFound
 }
 
-// mayHideLateRecord reports whether an answer from a search domain is probably not the one that the user meant. That is
-// so if the search has passed over the name of a Kubernetes Service, or if the domain has a wildcard record.
-func (s sources) mayHideLateRecord(ctx context.Context, domain string, passedOver []string) bool {
-	isService := func(name string) bool { return strings.Contains(name, ".svc.") }
-	if slices.ContainsFunc(passedOver, isService) {
-		return true
+// checkLoopback returns ips, which the search for host has found under name. It refuses loopback addresses that probably
+// stand in for the late record of a name that the search has passed over.
+func (s sources) checkLoopback(ctx context.Context, host, name string, ips []netip.Addr, passedOver []string) ([]netip.Addr, error) {
+	if len(passedOver) == 0 || !allLoopback(ips) {
+		return ips, nil
 	}
+	late := s.serviceName(host)
+	if !slices.Contains(passedOver, late) {
+		domain := strings.TrimPrefix(name, dns.Fqdn(host))
+		if domain == "" || !s.mayHaveWildcard(ctx, domain) {
+			return ips, nil
+		}
+		late = passedOver[0]
+	}
+	return nil, fmt.Errorf("%q has no record yet, and a later domain maps the name to loopback, %v, where each instance would find only itself. "+
+		"For a single instance, use localhost or %q", late, ips, name)
+}
+
+// serviceName returns the full name that host would have as a Service in this pod's namespace, or "" outside Kubernetes.
+func (s sources) serviceName(host string) string {
+	if len(s.searchDomains) == 0 || !strings.Contains(s.searchDomains[0], ".svc.") {
+		return ""
+	}
+	service, _, _ := strings.Cut(host, ".")
+	return dns.Fqdn(service + "." + s.searchDomains[0])
+}
+
+func (s sources) mayHaveWildcard(ctx context.Context, domain string) bool {
 	_, err := s.lookupFullName(ctx, strings.ToLower(rand.Text())+"."+domain)
 	return !errors.Is(err, errNoRecords)
 }

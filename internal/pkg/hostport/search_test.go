@@ -8,7 +8,7 @@ import (
 
 func TestSearchDomains(t *testing.T) {
 	const (
-		pod, laptop       = "ns.svc.cluster.test cluster.test dev.test", "home.test dev.test"
+		pod, laptop       = "ns.svc.cluster.test svc.cluster.test cluster.test dev.test", "home.test dev.test"
 		service           = "app.ns.svc.cluster.test."
 		failure, loopback = "No other search domain is tried", "maps the name to loopback"
 	)
@@ -29,6 +29,8 @@ func TestSearchDomains(t *testing.T) {
 		"a complete name needs no domain": {pod, "app.ns.svc.cluster.test", zone{service: "10.0.0.1", "*.dev.test.": "fail"}, "[10.0.0.1]"},
 		"nor does a trailing dot":         {pod, "app.example.", zone{"app.example.": "10.0.0.1", "*.dev.test.": "fail"}, "[10.0.0.1]"},
 		"loopback in place of a Service":  {pod, "app", zone{"app.dev.test.": "127.0.0.1"}, loopback},
+		"loopback for the bare name":      {pod, "app", zone{"app.": "127.0.0.1"}, loopback},
+		"loopback for the namespace":      {pod, "app.ns", zone{"*.ns.": "127.0.0.1"}, loopback},
 		"a wildcard for loopback":         {laptop, "app", zone{"*.dev.test.": "127.0.0.1"}, loopback},
 		"a wildcard for IPv6 loopback":    {laptop, "app", zone{"*.dev.test.": "::1"}, loopback},
 		"a developer's own record":        {laptop, "app", zone{"app.dev.test.": "127.0.0.1"}, "[127.0.0.1]"},
@@ -41,9 +43,10 @@ func TestSearchDomains(t *testing.T) {
 			servers.config.Search = strings.Fields(c.search)
 			servers.config.Ndots = 5
 			ips, err := sources{
-				system:      &net.Resolver{PreferGo: true, Dial: c.zone.dial},
-				inHostsFile: func(string) bool { return false },
-				fullNames:   servers.fullNames(c.host),
+				system:        &net.Resolver{PreferGo: true, Dial: c.zone.dial},
+				inHostsFile:   func(string) bool { return false },
+				searchDomains: servers.config.Search,
+				fullNames:     servers.fullNames(c.host),
 			}.lookup(t.Context(), c.host)
 			requireResult(t, c.want, ips, err)
 		})
