@@ -111,15 +111,17 @@ func (in *Instance) setAddress(address string) {
 	if isFirst {
 		in.loadRecord(address)
 	}
-	in.watchOwnIP(address)
+	in.loadKnownMembers(address)
+
 	in.mu.Lock()
-	defer in.mu.Unlock()
 	if !isFirst {
 		in.leaveAddressLocked()
 	}
 	in.address = address
 	delete(in.contacts, address)
 	in.revision++
+	in.mu.Unlock()
+	in.watchOwnIP(address)
 }
 
 // accepts reports whether a listener at listen gets the connections to address, which is one of this machine's.

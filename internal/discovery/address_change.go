@@ -9,7 +9,7 @@ import (
 
 // This file moves a running instance to another address. See docs/design/discovery.md, "A change of address".
 
-// watchOwnIP chooses the IP address that checkOwnIP looks for. There is none if the options fix the IP address, or if any
+// watchOwnIP chooses the IP address that ownIPLoop looks for. There is none if the options fix the IP address, or if any
 // will do.
 func (in *Instance) watchOwnIP(address string) {
 	var ip netip.Addr
@@ -19,33 +19,41 @@ func (in *Instance) watchOwnIP(address string) {
 	case e.Address == "":
 		ip = ipOf(address)
 	}
-	in.ownIP = netip.Addr{}
-	if isOwn, err := in.ownIPs(); err == nil && isOwn(ip) { // some sandboxes hide their interfaces
-		in.ownIP = ip
-	}
-}
-
-// checkOwnIP notes whether the machine still has the IP address at which the instance is reached.
-func (in *Instance) checkOwnIP() {
-	isLost := false
-	if in.ownIP.IsValid() {
-		isOwn, err := in.ownIPs()
-		if err != nil {
-			return // the last result stands
-		}
-		isLost = !isOwn(in.ownIP)
+	if isOwn, err := in.ownIPs(); err != nil || !isOwn(ip) { // some sandboxes hide their interfaces
+		ip = netip.Addr{}
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.hasLostIP = isLost
+	in.ownIP = ip
+	in.hasLostIP = false
+}
+
+// ownIPLoop notes whether the machine still has the instance's IP address. listLoop cannot do that, since Discover may
+// hang without a network.
+func (in *Instance) ownIPLoop() {
+	for in.Sleep(in.schedule.Until(in.unit())) {
+		in.mu.Lock()
+		ip := in.ownIP
+		in.mu.Unlock()
+		if !ip.IsValid() {
+			continue
+		}
+		isOwn, err := in.ownIPs()
+		in.mu.Lock()
+		if err == nil && in.ownIP == ip {
+			in.hasLostIP = !isOwn(ip)
+		}
+		in.mu.Unlock()
+	}
 }
 
 // bindNameAgain listens at the new IP address of an instance that is listed by name. Its replica keeps running, since the
 // other instances know it by that name.
 func (in *Instance) bindNameAgain(address string) error {
+	lost := ipOf(in.listener.Addr().String())
 	ips := in.resolve(in.cfg.Engine.Lookup, address)
-	if len(ips) == 0 || slices.Contains(ips, in.ownIP) || slices.ContainsFunc(ips, netip.Addr.IsLoopback) {
-		return fmt.Errorf("this machine no longer has the address %v, and %s does not resolve to a new one yet", in.ownIP, address)
+	if len(ips) == 0 || slices.Contains(ips, lost) || slices.ContainsFunc(ips, netip.Addr.IsLoopback) {
+		return fmt.Errorf("this machine no longer has the address %v, and %s does not resolve to a new one yet", lost, address)
 	}
 	if err := in.listenAsListed(address); err != nil {
 		return err
@@ -77,7 +85,7 @@ func (in *Instance) alternativesTo(address string, listed []string) []string {
 	var candidates []string
 	for _, candidate := range listed {
 		other, err := netip.ParseAddrPort(candidate)
-		if err != nil || other.Port() != own.Port() {
+		if err != nil || other == own || other.Port() != own.Port() {
 			continue
 		}
 		// Every instance would find itself at a loopback address, and bootstrap a cluster of its own.
@@ -94,6 +102,13 @@ func (in *Instance) alternativesTo(address string, listed []string) []string {
 func (in *Instance) moveNow(addresses []string) error {
 	if len(addresses) == 0 {
 		return nil
+	}
+	in.mu.Lock()
+	hasOnlyVote := in.hasOnlyVoteLocked()
+	in.mu.Unlock()
+	if hasOnlyVote && in.cfg.Engine.Join {
+		return fmt.Errorf("this machine is now listed as %s, but this instance has the only vote, and a move would end its cluster. "+
+			"Give the machine its old address back, or restart this instance without Join", addresses[0])
 	}
 	return in.takeAddress(addresses)
 }
@@ -118,6 +133,7 @@ func (in *Instance) moveAfterHandover(address string, alternatives []string) err
 func (in *Instance) leaveAddressLocked() {
 	in.giveUpResumingLocked("the instance has another address")
 	in.stopFoundingLocked() // and any hosted replica
+	in.movedAt = in.Uptime()
 	in.absentAt = in.Uptime()
 	in.moving = false
 

@@ -1,7 +1,9 @@
 package discovery_test
 
 import (
+	"context"
 	"net/netip"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -60,26 +62,36 @@ func TestListedNamesGetNewAddresses(t *testing.T) {
 	})
 }
 
-// Docker delists a container when it is disconnected, and the container's own lookups fail.
+// Docker delists a container when it is disconnected, and the container's own lookups hang.
 func TestDisconnectedOnlyVoterStopsServing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := testcluster.New(t, testcluster.Discover(2)).Up()
+		d := testcluster.New(t, testcluster.Discover(2))
+		var hangsAt atomic.Pointer[testcluster.Node]
+		for _, in := range d.Nodes {
+			discover := in.Options.Discover
+			in.Options.Discover = func(ctx context.Context) ([]string, error) {
+				if hangsAt.Load() == in {
+					<-ctx.Done()
+					return nil, ctx.Err()
+				}
+				return discover(ctx)
+			}
+		}
+		d.Up()
 		time.Sleep(30 * time.Second) // no cache explains a list that lacks the voter
 		voter := d.Voters()[0]
 		other := d.Except(voter)[0]
 		held := voter.Hold("name")
+		hangsAt.Store(voter)
+		time.Sleep(8 * time.Second) // the timeout of a lookup grows
 		heal := d.Partition(voter)
 		renumber(voter)
-		d.List.AnswerWith(func(asker *testcluster.Node) ([]string, error) {
-			if asker == voter {
-				return nil, nil
-			}
-			return []string{other.Address}, nil
-		})
+		listOnly(d, other)
 		next := other.Hold("name")
 		require.ErrorIs(t, held.Err(), quorumlock.ErrLost)
 
 		heal()
+		hangsAt.Store(nil)
 		listOnly(d, d.Nodes...)
 		d.AwaitHealthy(time.Minute)
 		require.NoError(t, next.Validate(t.Context()))
@@ -118,5 +130,76 @@ func TestNewClusterGrantsNothingOnceItIsUnlisted(t *testing.T) {
 
 		listOnly(d, founder)
 		d.AwaitHealthy(foundingTime + 2*time.Second)
+	})
+}
+
+func TestLoopbackAnswerNeedsToBeConfirmed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(1))
+		d.List.AnswerWith(listLoopback)
+		in := d.Nodes[0].Start()
+		time.Sleep(5 * time.Second)
+		d.List.AnswerWith(func(*testcluster.Node) ([]string, error) { return nil, nil })
+		requireWaits(in, "the list of Discover is empty")
+	})
+}
+
+func TestOnlyOneOfTwoNewClustersGrants(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(0))
+		d.List.AnswerWith(func(asker *testcluster.Node) ([]string, error) { return []string{asker.Address}, nil })
+		d.Add(2)
+		time.Sleep(5 * time.Second)
+		d.List.AnswerWith(nil)
+		d.AwaitHealthy(foundingTime)
+		require.EqualValues(t, 1, d.Nodes[0].Stats().Foundings+d.Nodes[1].Stats().Foundings)
+	})
+}
+
+// The processes are old, but a cached answer can lack their new addresses.
+func TestMovedVotersCountAsNew(t *testing.T) {
+	testenv.SkipSlow(t)
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(3)).Up()
+		stayed := d.Nodes[0]
+		time.Sleep(30 * time.Second)
+		heal := d.Partition(stayed)
+		renumber(d.Nodes[1])
+		renumber(d.Nodes[2])
+		listOnly(d, stayed)
+		time.Sleep(35 * time.Second)
+		stayed.RequireLocks(time.Minute)
+
+		heal()
+		cachedAt := time.Now()
+		listOnly(d, d.Nodes...)
+		d.AwaitHealthy(20 * time.Second)
+		d.Partition(stayed)
+		d.List.AnswerWith(func(asker *testcluster.Node) ([]string, error) {
+			if asker == stayed && time.Since(cachedAt) < 30*time.Second {
+				return testcluster.Addresses(stayed), nil
+			}
+			return testcluster.Addresses(d.Nodes...), nil
+		})
+		before := stayed.Stats().Foundings
+		time.Sleep(45 * time.Second)
+		require.Equal(t, before, stayed.Stats().Foundings)
+	})
+}
+
+func TestOnlyVoterWithJoinKeepsItsCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(1)).Up()
+		founder := d.Nodes[0]
+		d.Configure = func(o *quorumlock.Options) { o.Join = true }
+		voter := d.Grow(1).Nodes[1]
+		d.Terminate(founder)
+		d.Grow(1)
+		held := voter.Hold("name")
+		renumber(voter)
+		listOnly(d, d.Running()...)
+		time.Sleep(20 * time.Second)
+		require.NoError(t, held.Validate(t.Context()))
+		require.Contains(t, voter.Warnings(), "restart this instance without Join")
 	})
 }

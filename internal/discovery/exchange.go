@@ -129,7 +129,7 @@ func (in *Instance) reportLocked() *report {
 		r.Sightings = in.sightings.report(r.Cluster, &in.list, r.Uptime)
 	}
 	if r.Replica != nil {
-		r.Sightings[r.Replica.ID] = sightingReport{Age: r.Uptime, List: r.List}
+		r.Sightings[r.Replica.ID] = sightingReport{Age: r.Uptime - in.movedAt, List: r.List}
 	}
 	if in.learnNamesLocked(r); r.Cluster != nil && (in.following.leader == in.address || !in.hasLeaderLocked()) {
 		r.Labels = make(map[uint64]label)

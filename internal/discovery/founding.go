@@ -57,17 +57,17 @@ func (in *Instance) obstacleLocked() string {
 	case !l.settled(settle):
 		return fmt.Sprintf("the list of Discover must stay the same for %v", settle)
 	}
-	return in.omissionLocked()
+	return in.omissionLocked(in.sightings)
 }
 
 // omissionLocked names an instance that the list lacks although it may be running, or returns "".
-func (in *Instance) omissionLocked() string {
+func (in *Instance) omissionLocked(members sightings) string {
 	l := &in.list
 	if r := in.findReportLocked(func(r *report) bool { return !l.has(r.Address) && in.mayBelongLocked(r) }); r != nil {
 		return fmt.Sprintf("the list of Discover lacks the instance at %s, which is running. A cached answer should expire soon. "+
 			"Otherwise the list must name all instances until they have ended, not a sample. If that is another deployment, give each its own Options.Cluster", r.name())
 	}
-	return cmp.Or(in.promises.obstacle(l, in.nameOf), in.sightings.obstacle(l, in.nameOf))
+	return cmp.Or(in.promises.obstacle(l, in.nameOf), members.obstacle(l, in.nameOf))
 }
 
 // maybeFoundLocked starts to found a cluster if that falls to this instance and nothing forbids it.

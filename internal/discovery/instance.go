@@ -65,15 +65,17 @@ type Instance struct {
 
 	tableTimeout    raft.Timeout     // for the leader's table of instances
 	lookupInstances lookupFunc       // doubts the hosts file; nil on a simulated network
+	formerRecord    *record          // what the directory had at the start, whoever left it; after New, only listLoop uses it
 	checkedList     []string         // the answer by which the own name was last checked; only listLoop uses it
 	listener        *movableListener // nil until the instance listens; after New, only listLoop uses it
-	ownIP           netip.Addr       // see watchOwnIP; after New, only listLoop uses it
 
-	mu          sync.Mutex // guards the fields below; acquired before the mutexes of the client
-	address     string     // "" until it is found in the list
-	addressErr  error      // why there is no address, or why it is not this instance's alone
-	moving      bool       // the list has this machine under another address, which the instance takes once it hosts no replica
-	hasLostIP   bool       // the machine no longer has ownIP
+	mu          sync.Mutex    // guards the fields below; acquired before the mutexes of the client
+	address     string        // "" until it is found in the list
+	addressErr  error         // why there is no address, or why it is not this instance's alone
+	moving      bool          // the list has this machine under another address, which the instance takes once it hosts no replica
+	movedAt     time.Duration // the uptime at which it last changed its address; only later answers must name the new one
+	ownIP       netip.Addr    // see watchOwnIP
+	hasLostIP   bool          // the machine no longer has ownIP
 	label       label
 	list        list
 	contacts    map[string]*contact // the other instances, by address
@@ -140,6 +142,7 @@ func New(cfg Config) (*Instance, error) {
 // Start starts the background goroutines.
 func (in *Instance) Start() {
 	in.Goroutines.Go(in.listLoop)
+	in.Goroutines.Go(in.ownIPLoop)
 	in.Goroutines.Go(in.exchangeLoop)
 	in.Goroutines.Go(in.planLoop)
 	in.Goroutines.Go(in.recordLoop)

@@ -52,6 +52,13 @@ func (l *list) has(address string) bool {
 	return found
 }
 
+// hasDropped reports whether the list has stopped naming address. An error normally leaves the last answer in force. But
+// a lone loopback address may be a wrong answer that every instance has got, so it needs to be confirmed.
+func (l *list) hasDropped(address string) bool {
+	isLoneLoopback := len(l.addresses) == 1 && isLoopback(address)
+	return !l.has(address) || (isLoneLoopback && l.err != nil)
+}
+
 // record takes in an answer that was requested at askedAt, and reports whether the addresses have changed. After an
 // error, the addresses stay, so that a running cluster outlives its name server.
 func (l *list) record(addresses []string, err error, askedAt, settle time.Duration) (changed bool) {
@@ -151,7 +158,6 @@ func normalize(answer []string) (addresses []string, err error) {
 func (in *Instance) listLoop() {
 	var timeout raft.Timeout
 	for hasAnswered, isSteady := false, false; ; {
-		in.checkOwnIP() // first, since Discover may hang without a network
 		askedAt := in.Uptime()
 		addresses, err := in.discover(&timeout)
 		if err == nil {
@@ -190,10 +196,10 @@ func (in *Instance) recordAnswer(addresses []string, err error, askedAt time.Dur
 	}
 	if !in.list.has(in.address) {
 		in.absentAt = in.Uptime()
-		if in.isStartingClusterLocked() { // the listed instances may bootstrap a cluster without this one
-			in.Log.Warn("the list no longer names this instance: giving up the new cluster", "address", in.address)
-			in.stopFoundingLocked()
-		}
+	}
+	if in.isStartingClusterLocked() && in.list.hasDropped(in.address) { // other instances may bootstrap a cluster without this one
+		in.Log.Warn("the list no longer names this instance: giving up the new cluster", "address", in.address)
+		in.stopFoundingLocked()
 	}
 	in.forgetDelistedLocked()
 }

@@ -72,3 +72,16 @@ func (d *directory) adoptOrphan(o owner) {
 		}
 	}
 }
+
+// orphanRecord returns the record that o has left in an orphan, or nil. Unlike inherit, it leaves the directories alone.
+func (d *directory) orphanRecord(o owner) *record {
+	if !d.isTemporary() {
+		return nil
+	}
+	for _, path := range temporaryDirs(d.parent) {
+		if r := readRecord(path, o); r != nil {
+			return r
+		}
+	}
+	return nil
+}

@@ -49,11 +49,16 @@ func (in *Instance) checkPauseLocked() {
 	}
 }
 
+func (in *Instance) hasOnlyVoteLocked() bool {
+	h, c := in.hosted, in.following.cluster
+	return h != nil && h.cluster.is(c) && in.numVoters.Load() == 1 && c.voters()[h.id] == in.address
+}
+
 // isIsolatedLocked reports whether this instance has the only vote, reaches no other, and may have been dropped from the
 // list. It keeps its quorum then, while the others may found a cluster.
 func (in *Instance) isIsolatedLocked() bool {
 	l, f := &in.list, &in.following
-	if in.cfg.Engine.Join || in.hosted == nil || f.leader != in.address || in.numVoters.Load() != 1 {
+	if in.cfg.Engine.Join || !in.hasOnlyVoteLocked() {
 		return false
 	}
 	isDropped := !l.has(in.address) && l.askedAt >= maxAnswerAge // an earlier answer may be from before its start

@@ -22,8 +22,8 @@ const (
 	maxRecordLag = 3 * time.Second
 )
 
-// A record is what an instance leaves in its directory for the next process at its address. It counts only within one
-// boot of the machine, and so is never synced.
+// A record is what an instance leaves in its directory for the next process at its address. A replica is resumed only
+// within one boot of the machine, so the record is never synced.
 type record struct {
 	Format int    `json:"format"`
 	Owner  owner  `json:"owner"`

@@ -2,6 +2,7 @@ package discovery
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 )
@@ -65,12 +66,11 @@ func (r *record) members() knownMembers {
 // loadKnownMembers reads the members that the former process at address has recorded. They can only prevent a bootstrap,
 // so they also count after a reboot, or if the directory is a copy.
 func (in *Instance) loadKnownMembers(address string) {
-	dir := in.dir.lockedPath()
-	if dir == "" {
-		return
-	}
-	r := parseRecord(dir)
+	r := in.formerRecord
 	if r == nil || r.Owner.Cluster != in.Cluster || r.Owner.Address != address {
+		r = in.dir.orphanRecord(in.owner(address)) // a wrong answer may have given this process another address first
+	}
+	if r == nil {
 		return
 	}
 	known := r.members()
@@ -83,6 +83,16 @@ func (in *Instance) loadKnownMembers(address string) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for _, m := range known.Members {
-		in.sightings[memberKey{m.Cluster.ID, m.ID}] = &sighting{cluster: &m.Cluster, address: m.Address, since: recordedAt - m.Age, isFromRecord: true}
+		if key := (memberKey{m.Cluster.ID, m.ID}); in.sightings[key] == nil {
+			in.sightings[key] = &sighting{cluster: &m.Cluster, address: m.Address, since: recordedAt - m.Age, isFromRecord: true}
+		}
 	}
+}
+
+// firstHand returns the sightings that this process has made itself. A resumption waits only for those: it continues the
+// cluster of the recorded members, so Raft keeps it safe beside them.
+func (all sightings) firstHand() sightings {
+	own := maps.Clone(all)
+	maps.DeleteFunc(own, func(_ memberKey, s *sighting) bool { return s.isFromRecord })
+	return own
 }

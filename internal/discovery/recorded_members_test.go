@@ -19,6 +19,17 @@ func TestRestartKeepsTheKnownMembers(t *testing.T) {
 		"without a replica": func(a *restartable) { a.record().restart(gap) },
 		"twice":             func(a *restartable) { a.record().restart(gap / 2).record().restart(gap / 2) },
 		"after a reboot":    func(a *restartable) { a.boot = "another"; a.record().restart(gap) },
+		"at a wrong address first": func(a *restartable) {
+			require.NoError(a.t, a.record().Close())
+			time.Sleep(gap)
+			a.testInstance = a.f.open(1, func(cfg *Config) {
+				cfg.Engine.Address = "127.0.0.1:7000"
+				cfg.Engine.Dir = a.dir
+				cfg.Engine.BootID = a.boot
+				cfg.Process.LeaseClock = a.witness.LeaseClock
+			})
+			a.record().setAddress(addr(1))
+		},
 		"from a record of 21f55865": func(a *restartable) {
 			a.invite(1, a.leader)
 			r := parseRecord(a.record().dir)
@@ -48,6 +59,15 @@ func TestRestartKeepsTheKnownMembers(t *testing.T) {
 			a.requireFounds()
 		})
 	}
+}
+
+func TestRecordedMembersDelayNoResumption(t *testing.T) {
+	runInBubble(t, "a new member has left the list", func(t *testing.T, f *fixture) {
+		a := &restartable{f: f, dir: t.TempDir(), boot: "boot", leader: leaderReport(clusterOf(1, 1, 1, 3), 3), witness: f.open(2)}
+		a.start().follow(a.leader)
+		a.invite(1, a.leader)
+		require.True(t, a.record().restart(time.Second).resumes(1))
+	})
 }
 
 func TestGoldenKnownMembers(t *testing.T) {

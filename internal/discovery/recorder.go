@@ -33,7 +33,9 @@ func (in *Instance) loadRecord(address string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	r := in.dir.inherit(in.owner(address))
-	in.loadKnownMembers(address)
+	if dir := in.dir.lockedPath(); dir != "" {
+		in.formerRecord = parseRecord(dir)
+	}
 	if dir := in.dir.lockedPath(); (r == nil || r.Replica == nil) && dir != "" && datadir.Exists(filepath.Join(dir, replicaDirName)) {
 		in.Log.Info(notResuming, "why", "it had stopped or was copied, or the machine's boot, Address, Cluster or Groups has changed")
 	}

@@ -107,7 +107,10 @@ func (in *Instance) yieldLocked(r *report) {
 		in.replaced = f.cluster.ID
 		in.abandonLocked()
 	case !f.ran:
-		if in.isStartingClusterLocked() && (r.follows(f.cluster) && r.Rival != "" || in.showsRivalLocked(r) && in.mayBelongLocked(r)) {
+		followerSeesRival := r.follows(f.cluster) && r.Rival != ""
+		hostsLaterCluster := r.hasQuorum() && r.Cluster.newerThan(f.cluster) // its grace period may end at about the same time
+		isRival := (in.showsRivalLocked(r) || hostsLaterCluster) && in.mayBelongLocked(r)
+		if in.isStartingClusterLocked() && (followerSeesRival || isRival) {
 			in.Log.Warn("another cluster is running: giving up the new one", "address", r.Address, "instance", r.name())
 			in.stopFoundingLocked()
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -41,6 +42,7 @@ var leaseCalls = map[string]leaseCall{
 
 // The only voter is suspended during a call, for long enough that another cluster may have granted its locks.
 func TestPausedVoterWithholdsEveryLease(t *testing.T) {
+	testenv.SkipSlow(t)
 	routes := map[string]func(*node.Node, *link.Caller) link.NumberedHosting{
 		"direct":    (*node.Node).LockService,
 		"forwarded": node.ProbeForwardingService,
