@@ -2,7 +2,6 @@ package node_test
 
 import (
 	"context"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,8 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
@@ -57,43 +54,11 @@ func TestShutdownOfANewcomerWhoseStartHangs(t *testing.T) {
 	})
 }
 
-// A stalledHost blocks as the real one does while peers.json is written.
-type stalledHost struct {
-	raft.Host
-	since   atomic.Pointer[time.Time]
-	resumed chan struct{}
-}
-
-func (h *stalledHost) wait() {
-	if h.since.Load() != nil {
-		<-h.resumed
-	}
-}
-
-func (h *stalledHost) Lag() (lag raft.Lag) {
-	if since := h.since.Load(); since != nil {
-		lag.PendingWrite = time.Since(*since)
-	}
-	return lag
-}
-
-func (h *stalledHost) Observe() raft.Observation { h.wait(); return h.Host.Observe() }
-func (h *stalledHost) AnnounceLeave()            { h.wait(); h.Host.AnnounceLeave() }
-func (h *stalledHost) Close() error              { h.wait(); return h.Host.Close() }
-
-func (h *stalledHost) Alive(ctx context.Context, ids []uint64) map[uint64]bool {
-	h.wait()
-	return h.Host.Alive(ctx, ids)
-}
-
 func TestStatusAndShutdownWhileTheRecordOfPeersHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, network, _ := alone(t)
-		host := &stalledHost{resumed: make(chan struct{})}
-		probe.Overrides(o).OpenEngine = func(c replica.Config, m []raft.StateMachine, ev raft.Events) (_ raft.Host, id raft.Identity, err error) {
-			host.Host, id, err = replica.Open(c, m, ev)
-			return host, id, err
-		}
+		disk := lab.NewFailingDisk(lab.MachineDisk)
+		probe.Overrides(o).Platform.BeforePeerWrite = disk.AwaitSync
 		n, err := quorumlock.Open(*o)
 		require.NoError(t, err)
 		defer n.Close()
@@ -101,9 +66,11 @@ func TestStatusAndShutdownWhileTheRecordOfPeersHangs(t *testing.T) {
 		require.NoError(t, err)
 		time.Sleep(2 * time.Second)
 
+		resume := time.AfterFunc(time.Hour, disk.HangSyncs())
+		go func() { _ = n.Admin().AddReplica(t.Context(), 2, "other:7000") }() // writes peers.json, and ends with the node
+		time.Sleep(time.Second)
+		require.Positive(t, probe.Host(n).Lag().PendingWrite)
 		begun := time.Now()
-		host.since.Store(&begun)
-		resume := time.AfterFunc(time.Hour, func() { close(host.resumed) })
 		require.Equal(t, map[uint64]string{1: address}, n.Status().Voters)
 		require.Less(t, time.Since(begun), 200*time.Millisecond)
 		time.Sleep(2 * time.Second)

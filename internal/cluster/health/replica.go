@@ -20,7 +20,7 @@ type Replica struct {
 	NameOf          func(replica uint64) string // names the instance that hosts it; may be nil, or return ""
 
 	raft.Observation
-	ObservedAt time.Time // of that snapshot, which is old while the disk hangs
+	ObservedAt time.Time // of that snapshot
 	raft.Lag             // with only the recent reports of others
 
 	ReadStall  time.Duration    // how long its reads have been failing for lack of CPU

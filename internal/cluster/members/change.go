@@ -361,6 +361,9 @@ func (op *memberOperation) announce(ctx context.Context, id uint64, address stri
 	}
 	err := op.roster.local.Host().AnnounceAddress(ctx, id, address)
 	op.announced = err == nil
+	if isUnfinished := errors.Is(err, raft.ErrOutcomeUnknown) || errors.Is(err, raft.ErrDropped); isUnfinished {
+		return errs.WithContext(fmt.Errorf("%w: waiting for the address of replica %d to be recorded", errs.ErrUnfinished, id), ctx.Err())
+	}
 	return err
 }
 

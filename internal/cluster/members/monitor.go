@@ -31,9 +31,6 @@ type Monitor struct {
 	probe         readProbe
 	loggedWaiting map[uint64]bool // replicas that logWaitingReplicas has already handled
 
-	lastObserved    atomic.Pointer[health.Observation]
-	blockedReadDone atomic.Pointer[chan struct{}] // closed when a status read that hung on a stalled disk returns; see status.go
-
 	notReadyReason   atomic.Pointer[raft.Wait] // why a replica with Options.Peers is not a voter yet; otherwise nil
 	warnWaitAt       time.Duration             // uptime at which to warn if notReadyReason is unchanged, or 0; used only by SetWaitStatus
 	deployment       raft.Deployment
@@ -48,8 +45,6 @@ func NewMonitor(lr *local.Replica, cfg *replica.Config) *Monitor {
 		m.notReadyReason.Store(&raft.Wait{Reason: "looking for a cluster at the listed addresses"})
 	}
 	m.Delays = &DelayMonitor{Env: lr.Env, local: lr, dir: cfg.Dir, probe: &m.probe}
-	m.lastObserved.Store(&health.Observation{Deployment: m.deployment, UnreachableTimeout: m.UnreachableTimeout(),
-		Replica: &health.Replica{Dir: m.dir, Wait: &raft.Wait{Reason: "waiting for the disk"}}})
 	m.quorum.leaderless = make(chan struct{}, 1)
 	m.quorum.ctx, m.quorum.cancel = context.WithCancelCause(context.Background())
 	return m
@@ -103,10 +98,10 @@ func (m *Monitor) poll() health.Report {
 	return r
 }
 
-// observe may block on the disk. Its callers, such as Voters and NoQuorum, must not hold m.Mu.
+// observe reads only memory. Its callers, such as Voters and NoQuorum, must not hold m.Mu.
 func (m *Monitor) observe() health.Observation {
 	manager, peers := m.local.Manager, m.local.Observation()
-	now := m.Clock.Now().Round(0) // after the call that may block
+	now := m.Clock.Now().Round(0)
 	p := &health.Replica{
 		ID: m.ReplicaID(), Address: m.address, Dir: m.dir, Uptime: m.Uptime(), ElectionTimeout: m.ElectionTimeout, NameOf: m.NameOfReplica,
 		Observation: peers, ObservedAt: now, Lag: m.Delays.lag(),
@@ -123,7 +118,6 @@ func (m *Monitor) observe() health.Observation {
 func (m *Monitor) observeWithQuorum() health.Observation {
 	o := m.observe()
 	o.Replica.Rejecting, o.Err = m.QuorumContext().Err() != nil, m.Err()
-	m.lastObserved.Store(&o)
 	return o
 }
 

@@ -105,8 +105,7 @@ func (g *memberGroup) missingBindings() (missing []wire.Command) {
 
 // BindDiskIDs proposes the members' disk bindings that a group's log lacks. It runs on the leader, and puts the leader's
 // own binding first. Once a replica knows any binding, it ignores each unbound peer that it does not know as a voter or
-// an initial member. A joining replica that had only other bindings could therefore ignore the leader. BindDiskIDs may
-// block on the disk.
+// an initial member. A joining replica that had only other bindings could therefore ignore the leader.
 func (ro *Roster) BindDiskIDs(group int) {
 	g := ro.groups[group]
 	missing := g.missingBindings()

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -88,14 +89,20 @@ func (d *Dir) readBootHistory() (peer.BootHistory, error) {
 }
 
 // MarkBootPublished durably publishes this boot. It must be called before any peer can learn of it.
-func (d *Dir) MarkBootPublished() error {
-	d.bootHistoryMu.Lock()
-	defer d.bootHistoryMu.Unlock()
-	if d.bootPublished {
+// If ctx ends while an earlier write is in progress, the error matches writelock.ErrBusy.
+func (d *Dir) MarkBootPublished(ctx context.Context) error {
+	if d.bootPublished.Load() {
+		return nil
+	}
+	if err := d.writeMu.LockContext(ctx); err != nil {
+		return err
+	}
+	defer d.writeMu.Unlock()
+	if d.bootPublished.Load() { // by the write that this call has waited for
 		return nil
 	}
 	err := d.writeBootHistory(true /* published */)
-	d.bootPublished = err == nil
+	d.bootPublished.Store(err == nil)
 	return err
 }
 

@@ -24,8 +24,8 @@ func TestMarkerLives(t *testing.T) {
 		require.NoError(t, d.MarkBootstrapped())
 		require.Equal(t, peer.Boot{Epoch: d.identity.Epoch, Incarnation: d.identity.Incarnation}, d.bootHistory.Boots[len(d.bootHistory.Boots)-1])
 		if show {
-			require.NoError(t, d.MarkBootPublished())
-			require.NoError(t, d.MarkBootPublished())
+			require.NoError(t, d.MarkBootPublished(t.Context()))
+			require.NoError(t, d.MarkBootPublished(t.Context()))
 		}
 		return d.bootHistory
 	}

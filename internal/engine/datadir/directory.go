@@ -9,9 +9,12 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/engine/writelock"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
@@ -51,18 +54,15 @@ type Dir struct {
 	discovery  DiscoveryState // zero if there is no discovery file; guarded by mu
 	deployment raft.Deployment
 
-	mu            sync.Mutex       // guards discovery, identity.State and identity.Removed
+	mu            sync.Mutex       // guards discovery; never held during a write
 	bootHistory   peer.BootHistory // the boots of this directory, including the current one
-	bootHistoryMu sync.Mutex       // guards bootPublished; held while the boot history is written
-	bootPublished bool             // the boot history on disk says that peers may know of this boot
-}
+	bootPublished atomic.Bool      // the boot history on disk says that peers may know of this boot
+	releaseOnce   sync.Once
 
-// openDirs maps the directories in use by this process to their replica IDs. It keeps the process from opening a
-// directory twice, without relying on how file locks behave within one process.
-var openDirs = struct {
-	sync.Mutex
-	by map[string]uint64
-}{by: make(map[string]uint64)}
+	// writeMu is held while a running replica writes the manifest or the boot history. It guards identity.State and
+	// identity.Removed.
+	writeMu *writelock.Mutex
+}
 
 // syncDir is replaced by tests.
 var syncDir = peer.SyncDir
@@ -89,24 +89,22 @@ func acquireDirectory(cfg Config, check func(*Dir, Config) error) (*Dir, error) 
 	if err != nil {
 		return nil, dirError(err)
 	}
-	openDirs.Lock()
-	defer openDirs.Unlock()
-	if id, used := openDirs.by[path]; used {
+	if id, ok := openDirs.claim(path, cfg.ReplicaID); !ok {
 		return nil, fmt.Errorf("%w: %s is in use by this process, as replica %d: close that Node first", errs.ErrDirectory, path, id)
 	}
 	lock, err := lockDirectory(path, os.O_RDWR|os.O_CREATE)
 	if err != nil {
+		openDirs.release(path)
 		return nil, err
 	}
-	d := &Dir{path: path, lock: lock, deployment: cfg.Deployment}
+	d := &Dir{path: path, lock: lock, deployment: cfg.Deployment, writeMu: writelock.New()}
 	if err = d.readDiscovery(); err == nil {
 		err = check(d, cfg)
 	}
 	if err != nil {
-		d.unlock()
+		d.Release()
 		return nil, err
 	}
-	openDirs.by[path] = cfg.ReplicaID
 	return d, nil
 }
 
@@ -175,12 +173,10 @@ func (l *DirLock) Unlock() { unlockFile(l.file) }
 
 // Release unlocks the directory. It is idempotent.
 func (d *Dir) Release() {
-	openDirs.Lock()
-	defer openDirs.Unlock()
-	if d.lock != nil {
-		delete(openDirs.by, d.path)
+	d.releaseOnce.Do(func() {
 		d.unlock()
-	}
+		openDirs.release(d.path)
+	})
 }
 
 // unlock releases the file lock. It also removes the lock file if the directory is otherwise empty.
@@ -285,18 +281,15 @@ func (d *Dir) MarkBootstrapped() error {
 func (d *Dir) MarkRemoved() error { return d.update(func(m *manifestFile) { m.Removed = true }) }
 
 func (d *Dir) update(change func(*manifestFile)) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	d.writeMu.Lock()
+	defer d.writeMu.Unlock()
 	change(&d.identity)
 	return d.save()
 }
 
-// AwaitWrites blocks while the manifest or the boot history is being written.
-func (d *Dir) AwaitWrites() {
-	d.Discovery() // takes d.mu
-	d.bootHistoryMu.Lock()
-	defer d.bootHistoryMu.Unlock()
-}
+// PendingWrite returns how long the current write of the manifest or the boot history has been in progress, or 0 if
+// there is none. It never blocks.
+func (d *Dir) PendingWrite() time.Duration { return d.writeMu.HeldFor() }
 
 // RemovedError returns the error, with repair instructions, for a replica that was removed.
 func (d *Dir) RemovedError() error {

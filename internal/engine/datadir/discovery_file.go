@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -144,7 +145,7 @@ func (d *Dir) recordInitialDiskIDs(store *peer.Store) error {
 		if bindings[id] = member.DiskID; id == self {
 			continue
 		}
-		if err := store.AddAddress(id, member.Address, time.Now()); err != nil {
+		if err := store.AddAddress(context.Background(), id, member.Address, time.Now()); err != nil {
 			return dirError(err)
 		}
 	}

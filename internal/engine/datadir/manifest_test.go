@@ -297,9 +297,7 @@ func TestDirectoryNameIsSynced(t *testing.T) {
 	d, err := Open(o)
 	require.NoError(t, err)
 	unlockFile(d.lock)
-	openDirs.Lock()
-	delete(openDirs.by, d.path)
-	openDirs.Unlock()
+	openDirs.release(d.path)
 	require.Equal(t, []string{filepath.Join(root, "a"), root}, synced, "each new name, in its parent")
 
 	broken := errors.New("no sync")

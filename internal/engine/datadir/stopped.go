@@ -128,9 +128,7 @@ func openStoppedDirectory(dir string) (*Dir, error) {
 	if d.identity.State != stateBootstrapped {
 		return nil, fmt.Errorf("%w: replica %d in %s has never been part of a cluster", errs.ErrDirectory, d.identity.Replica, path)
 	}
-	openDirs.Lock()
-	defer openDirs.Unlock()
-	if id, used := openDirs.by[path]; used {
+	if id, ok := openDirs.claim(path, d.identity.Replica); !ok {
 		return nil, fmt.Errorf("%w: %s is in use by this process, as replica %d", errs.ErrDirectory, path, id)
 	}
 	d.lock, err = lockDirectory(path, os.O_RDWR|os.O_CREATE)
@@ -138,9 +136,9 @@ func openStoppedDirectory(dir string) (*Dir, error) {
 		d.lock, err = lockDirectory(path, os.O_RDONLY)
 	}
 	if err != nil {
+		openDirs.release(path)
 		return nil, err
 	}
-	openDirs.by[path] = d.identity.Replica
 	return d, nil
 }
 

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -44,12 +45,14 @@ func (s *Store) Bindings() map[uint64]DiskID { return *s.bindings.Load() }
 // in the peer's record, which is already on disk and rejects any other disk. The second is this replica's own binding,
 // which the replica reads from the log again at its next start.
 func (s *Store) Bind(self uint64, bindings map[uint64]DiskID) (superseded map[uint64]string, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.bindLocked(self, bindings)
+	err = s.transact(context.Background(), func(save saveFunc) (err error) {
+		superseded, err = s.bindLocked(save, self, bindings)
+		return err
+	})
+	return superseded, err
 }
 
-func (s *Store) bindLocked(self uint64, bindings map[uint64]DiskID) (superseded map[uint64]string, err error) {
+func (s *Store) bindLocked(save saveFunc, self uint64, bindings map[uint64]DiskID) (superseded map[uint64]string, err error) {
 	before := s.Bindings()
 	if id, theirs, conflict := findBindingConflict(before, bindings); conflict {
 		return nil, fmt.Errorf("%w: replica id %d is bound to disk ID %s in one log, and to %s in the other", ErrBindingConflict, id, before[id], theirs)
@@ -75,16 +78,19 @@ func (s *Store) bindLocked(self uint64, bindings map[uint64]DiskID) (superseded 
 			records[id] = r
 		default: // the record describes a different disk
 			records[id] = peerState{diskID: disk}
-			delete(s.bootHistories, id)
 			superseded[id] = r.address
 		}
 	}
-	s.bindings.Store(&after)
-	if err := s.save(records, s.removed); err != nil && mustPersist {
-		s.bindings.Store(&before)
+	err = save(records, s.removed, after)
+	mayIgnoreFailure := !mustPersist && !errors.Is(err, errMustWrite)
+	if err != nil && !mayIgnoreFailure {
 		return nil, err
 	}
+	s.bindings.Store(&after)
 	s.records = records
+	for id := range superseded {
+		delete(s.bootHistories, id)
+	}
 	maps.DeleteFunc(s.conflicts, func(id uint64, _ diskConflict) bool { return after[id] != DiskID{} })
 	return superseded, nil
 }
@@ -142,14 +148,14 @@ func (s *Store) HasConflict(replica uint64) bool {
 // mergeBindingsLocked adopts the bindings in a hello. It returns the peers that they supersede, as Bind does, and the
 // unbound IDs for which the sender has recorded a different disk than this replica has. The caller
 // must hold s.mu.
-func (s *Store) mergeBindingsLocked(self uint64, h *hello) (superseded map[uint64]string, conflicts []diskConflict, err error) {
+func (s *Store) mergeBindingsLocked(save saveFunc, self uint64, h *hello) (superseded map[uint64]string, conflicts []diskConflict, err error) {
 	ours := s.Bindings()
 	if id, theirs, conflict := findBindingConflict(ours, h.bindings); conflict {
 		return nil, nil, &Rejection{Code: CodeBootstrapMismatch, By: self, Text: fmt.Sprintf(
 			"replica id %d is bound to disk ID %s in the log of replica %d, and to disk ID %s in the log of replica %d: "+
 				"the cluster was bootstrapped twice", id, ours[id], self, theirs, h.Replica)}
 	}
-	superseded, err = s.bindLocked(self, h.bindings)
+	superseded, err = s.bindLocked(save, self, h.bindings)
 	if err != nil {
 		return nil, nil, fmt.Errorf("peer: cannot save the record of replica %d: %w", h.Replica, err)
 	}
@@ -229,8 +235,7 @@ type bindingRecord struct {
 	DiskID  string `json:"storage"`
 }
 
-func (s *Store) bindingRecords() (list []bindingRecord) {
-	bindings := s.Bindings()
+func bindingRecords(bindings map[uint64]DiskID) (list []bindingRecord) {
 	for _, id := range slices.Sorted(maps.Keys(bindings)) {
 		list = append(list, bindingRecord{id, bindings[id].String()})
 	}

@@ -23,7 +23,7 @@ func greeting(replica uint64, diskID byte, address string) *hello {
 // What the log says of an id stands above what was seen, and is there after a restart.
 func TestPairOverrules(t *testing.T) {
 	b := newTestBook(t)
-	_, _, _, err := b.admit(1, greeting(5, 0xb, "b:1"))
+	_, _, _, err := b.admit(t.Context(), 1, greeting(5, 0xb, "b:1"))
 	require.NoError(t, err)
 	superseded, err := b.Bind(1, map[uint64]DiskID{5: {0xa}, 6: {0xc}})
 	require.NoError(t, err)
@@ -37,14 +37,14 @@ func TestPairOverrules(t *testing.T) {
 		require.False(t, b.AllowsDisk(5, DiskID{0xb}))
 		require.True(t, b.AllowsDisk(7, DiskID{0xb}))
 		for _, id := range []uint64{5, 6} { // 6 was never met
-			_, _, _, err = b.admit(1, greeting(id, 0xb, "b:1"))
+			_, _, _, err = b.admit(t.Context(), 1, greeting(id, 0xb, "b:1"))
 			var rejection *Rejection
 			require.ErrorAs(t, err, &rejection)
 			require.Equal(t, CodeWrongOrStaleDisk, rejection.Code)
 			require.ErrorContains(t, err, DiskID{0xb}.String())
 			require.ErrorContains(t, err, b.Bindings()[id].String())
 		}
-		_, _, _, err = b.admit(1, greeting(5, 0xa, "a:1"))
+		_, _, _, err = b.admit(t.Context(), 1, greeting(5, 0xa, "a:1"))
 		require.NoError(t, err)
 		require.Equal(t, map[uint64]DiskID{5: {0xa}}, b.SeenDisks())
 	}
@@ -58,7 +58,7 @@ func TestPairOverrules(t *testing.T) {
 // others too. Any other must be on disk before it counts.
 func TestPairThatCannotBeWritten(t *testing.T) {
 	b := newTestBook(t)
-	_, _, _, err := b.admit(1, greeting(5, 0xa, "a:1"))
+	_, _, _, err := b.admit(t.Context(), 1, greeting(5, 0xa, "a:1"))
 	require.NoError(t, err)
 	path := b.path
 	b.path = filepath.Join(t.TempDir(), "gone", "peers.json")
@@ -72,7 +72,7 @@ func TestPairThatCannotBeWritten(t *testing.T) {
 	}
 	before, err := OpenStore(path)
 	require.NoError(t, err)
-	_, _, _, err = before.admit(1, greeting(5, 0xb, "b:1"))
+	_, _, _, err = before.admit(t.Context(), 1, greeting(5, 0xb, "b:1"))
 	require.Error(t, err, "the record")
 	b.path = path
 	_, err = b.Bind(1, map[uint64]DiskID{6: {0xc}})
@@ -88,11 +88,11 @@ func TestPairByHearsay(t *testing.T) {
 	one, two := newTestBook(t), newTestBook(t)
 	_, err := two.Bind(1, map[uint64]DiskID{5: {0xa}, 2: {2}})
 	require.NoError(t, err)
-	_, _, _, err = two.admit(2, greeting(5, 0xa, "a:1"))
+	_, _, _, err = two.admit(t.Context(), 2, greeting(5, 0xa, "a:1"))
 	require.NoError(t, err)
 	b := greeting(5, 0xb, "b:1")
 	b.Epoch = 9
-	_, _, _, err = one.admit(1, b)
+	_, _, _, err = one.admit(t.Context(), 1, b)
 	require.NoError(t, err)
 
 	from := func(store *Store, replica uint64) *hello {
@@ -102,12 +102,12 @@ func TestPairByHearsay(t *testing.T) {
 		require.NoError(t, err)
 		return &decoded
 	}
-	_, superseded, conflicts, err := two.admit(2, from(one, 1))
+	_, superseded, conflicts, err := two.admit(t.Context(), 2, from(one, 1))
 	require.NoError(t, err)
 	require.Empty(t, superseded)
 	require.Empty(t, conflicts, "the log has decided")
 	require.Equal(t, "a:1", two.Address(5), "not where B is, though B has had more starts")
-	_, superseded, conflicts, err = one.admit(1, from(two, 2))
+	_, superseded, conflicts, err = one.admit(t.Context(), 1, from(two, 2))
 	require.NoError(t, err)
 	require.Equal(t, map[uint64]string{5: "b:1"}, superseded)
 	require.Empty(t, conflicts)
@@ -118,7 +118,7 @@ func TestPairByHearsay(t *testing.T) {
 	three := newTestBook(t)
 	_, err = three.Bind(1, map[uint64]DiskID{5: {0xb}})
 	require.NoError(t, err)
-	_, _, _, err = one.admit(1, from(three, 3))
+	_, _, _, err = one.admit(t.Context(), 1, from(three, 3))
 	var rejection *Rejection
 	require.ErrorAs(t, err, &rejection)
 	require.Equal(t, CodeBootstrapMismatch, rejection.Code)
@@ -128,16 +128,16 @@ func TestPairByHearsay(t *testing.T) {
 // who have seen them greet each other, and the two go on to talk with each other.
 func TestContradictoryGreetings(t *testing.T) {
 	one, two := newTestBook(t), newTestBook(t)
-	_, _, _, err := one.admit(1, greeting(5, 0xb, "b:1"))
+	_, _, _, err := one.admit(t.Context(), 1, greeting(5, 0xb, "b:1"))
 	require.NoError(t, err)
-	_, _, _, err = two.admit(2, greeting(5, 0xa, "a:1"))
+	_, _, _, err = two.admit(t.Context(), 2, greeting(5, 0xa, "a:1"))
 	require.NoError(t, err)
 	h1, h2 := greeting(1, 1, "one:1"), greeting(2, 2, "two:1")
 	one.fillHello(h1, func(uint64) time.Duration { return -1 })
 	two.fillHello(h2, func(uint64) time.Duration { return -1 })
-	_, _, d1, err := one.admit(1, h2)
+	_, _, d1, err := one.admit(t.Context(), 1, h2)
 	require.NoError(t, err)
-	_, _, d2, err := two.admit(2, h1)
+	_, _, d2, err := two.admit(t.Context(), 2, h1)
 	require.NoError(t, err)
 	require.Equal(t, []diskConflict{{5, DiskID{0xb}, 2, DiskID{0xa}}}, d1)
 	require.Equal(t, []diskConflict{{5, DiskID{0xa}, 1, DiskID{0xb}}}, d2)
@@ -162,9 +162,9 @@ func TestDisownedByItsOwnGreeting(t *testing.T) {
 	wrong := greeting(5, 0xb, "b:1")
 	wrong.addBinding(5, DiskID{0xa})
 	var rejection *Rejection
-	_, _, _, err = b.admit(1, wrong)
+	_, _, _, err = b.admit(t.Context(), 1, wrong)
 	require.ErrorAs(t, err, &rejection)
 	require.Equal(t, CodeWrongOrStaleDisk, rejection.Code)
-	_, _, _, err = b.admit(1, greeting(5, 0xa, "a:1"))
+	_, _, _, err = b.admit(t.Context(), 1, greeting(5, 0xa, "a:1"))
 	require.NoError(t, err, "the storage that the log names is isolated")
 }

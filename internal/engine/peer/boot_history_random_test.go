@@ -132,12 +132,12 @@ func lineagesAtRandom(t *testing.T, seed uint64) (accepted, rejections int) {
 					note("peer %d tells %d of start %d, life %d", q.id, p.id, s.boot.Epoch, s.boot.Incarnation)
 				}
 			}
-			_, _, _, err := p.book.admit(p.id, &h)
+			_, _, _, err := p.book.admit(t.Context(), p.id, &h)
 			require.NoError(t, err, says())
 		default:
 			d.shown = true
 			h := hello{Identity: Identity{Cluster: "c", Replica: 1, DiskID: diskID, Epoch: d.latest.Epoch, Incarnation: d.latest.Incarnation, History: d.lineage}}
-			_, _, _, err := p.book.admit(p.id, &h)
+			_, _, _, err := p.book.admit(t.Context(), p.id, &h)
 			note("directory %d greets peer %d at start %d, life %d: %v", n, p.id, h.Epoch, h.Incarnation, err)
 			knows := func(s Boot) bool { return s == Boot{} || d.latest.after(s) }
 			newest := Boot{}

@@ -350,7 +350,7 @@ func TestFormerGreeting(t *testing.T) {
 func TestShownBeforeItIsSeen(t *testing.T) {
 	var shown atomic.Int32
 	failing := errors.New("the disk is full")
-	a := setup{id: Identity{Replica: 1}, show: func() error { shown.Add(1); return failing }}.start(t)
+	a := setup{id: Identity{Replica: 1}, show: func(context.Context) error { shown.Add(1); return failing }}.start(t)
 	b := setup{id: Identity{Replica: 2}}.start(t)
 	_, err := a.dial(t, 2, b)
 	require.ErrorIs(t, err, failing)

@@ -211,7 +211,7 @@ func TestFormerThatDoesNotAnswer(t *testing.T) {
 			_, err = first.dial(t, 2, peer)
 			require.NoError(t, err)
 			require.NoError(t, first.Close())
-			require.NoError(t, store.OverrideAddress(1, l.Addr().String(), time.Now()))
+			require.NoError(t, store.OverrideAddress(t.Context(), 1, l.Addr().String(), time.Now()))
 			_, err = setup{id: born(11, 22, 33)}.start(t).dial(t, 2, peer)
 			require.NoError(t, err)
 			receive(t, served)

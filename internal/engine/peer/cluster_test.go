@@ -121,7 +121,7 @@ func TestJoinerUnderAnAliasMustBeExpected(t *testing.T) {
 	require.Empty(t, a.book.SeenDisks())
 	require.Empty(t, newcomer.book.Bindings())
 
-	require.NoError(t, a.book.AddAddress(4, newcomer.addr, time.Now()))
+	require.NoError(t, a.book.AddAddress(t.Context(), 4, newcomer.addr, time.Now()))
 	_, err = newcomer.Dial(t.Context(), 1, alias)
 	require.NoError(t, err)
 }

@@ -84,7 +84,7 @@ func (c *Conn) clientHandshake(ctx context.Context, addr string) error {
 		return err
 	}
 	c.conn = conn
-	encoded, err := t.encodeHello(c.replica, addr)
+	encoded, err := t.encodeHello(ctx, c.replica, addr)
 	if err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func (c *Conn) clientHandshake(ctx context.Context, addr string) error {
 	case kind != kindWelcome:
 		return errBadProtocol
 	}
-	h, err := t.checkHello(conn, payload, c, addr)
+	h, err := t.checkHello(ctx, conn, payload, c, addr)
 	if err != nil {
 		t.sendRejection(conn, &h, err)
 		return err

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/engine/writelock"
 )
 
 // A firstFrame is the frame with which an inbound connection begins.
@@ -13,6 +15,8 @@ type firstFrame struct {
 	conn    net.Conn // the connection, or the TLS connection over it
 	kind    Kind
 	payload []byte
+
+	deadline time.Time // of the whole handshake
 }
 
 // readFirstFrame starts the accepting side of the handshake, and sets the deadline for all of it. It uses the longest
@@ -24,7 +28,8 @@ func (t *Transport) readFirstFrame(raw net.Conn) (first firstFrame, err error) {
 	timeout := t.baseTimeoutTimes(maxHandshakeFactor) + t.cpuStarvationSlack()
 	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()
-	_ = raw.SetDeadline(time.Now().Add(timeout))
+	first.deadline = time.Now().Add(timeout)
+	_ = raw.SetDeadline(first.deadline)
 	setSocketOptions(raw)
 	if first.conn, err = t.maybeTLS(ctx, raw, 0 /* dialedID: none on the accepting side */); err == nil {
 		first.kind, first.payload, err = readFrame(first.conn, maxHandshakeFrame, new([]byte))
@@ -49,12 +54,14 @@ func (t *Transport) handleFirstFrame(first firstFrame) (hello, error) {
 	default:
 		return hello{}, errBadProtocol
 	}
-	h, err := t.checkHello(conn, payload, nil /* outbound */, "" /* addr */)
+	ctx, cancel := context.WithDeadline(t.ctx, first.deadline)
+	defer cancel()
+	h, err := t.checkHello(ctx, conn, payload, nil /* outbound */, "" /* addr */)
 	if err != nil {
 		t.sendRejection(conn, &h, err)
 		return hello{}, err
 	}
-	welcome, err := t.encodeHello(h.Replica, "" /* dialed */)
+	welcome, err := t.encodeHello(ctx, h.Replica, "" /* dialed */)
 	if err != nil {
 		return hello{}, err
 	}
@@ -63,7 +70,7 @@ func (t *Transport) handleFirstFrame(first firstFrame) (hello, error) {
 
 // checkHello decodes a hello received on conn, runs all identity checks, and records the sender if they pass. If this
 // replica dialed, outbound is the connection and addr the dialed address. Otherwise outbound is nil.
-func (t *Transport) checkHello(conn net.Conn, payload []byte, outbound *Conn, addr string) (hello, error) {
+func (t *Transport) checkHello(ctx context.Context, conn net.Conn, payload []byte, outbound *Conn, addr string) (hello, error) {
 	self := t.cfg.Self
 	reject := func(code Code, format string, args ...any) error {
 		return &Rejection{Code: code, By: self.Replica, Text: fmt.Sprintf(format, args...), Members: self.Members, Bootstrapped: t.bootstrapped()}
@@ -108,20 +115,21 @@ func (t *Transport) checkHello(conn net.Conn, payload []byte, outbound *Conn, ad
 	if rejection := t.checkNoDuplicateProcess(&h); rejection != nil {
 		return h, rejection
 	}
-	return h, t.admit(&h, outbound)
+	return h, t.admit(ctx, &h, outbound)
 }
 
 // admit records a hello and its gossip about other replicas, unless the peer store rejects it. outbound is as in
 // checkHello.
-func (t *Transport) admit(h *hello, outbound *Conn) error {
+func (t *Transport) admit(ctx context.Context, h *hello, outbound *Conn) error {
 	self := &t.cfg.Self
-	mustDisconnect, superseded, diskConflicts, err := t.cfg.Store.admit(self.Replica, h)
+	mustDisconnect, superseded, diskConflicts, err := t.cfg.Store.admit(ctx, self.Replica, h)
 	if len(superseded) > 0 { // peers whose replica ID the Raft log assigns to another disk: disconnect them and tell them why
 		t.spawn(func() { t.Evict(superseded) })
 	}
 	if err != nil {
-		// An error other than a rejection is a local disk failure, which the peer cannot fix.
-		if !errors.As(err, new(*Rejection)) && t.failures.shouldLog(fmt.Sprint("record of ", h.Replica)) {
+		// The peer cannot fix a failure of the local disk. A disk that only stalls has a warning of its own.
+		diskFailed := !errors.As(err, new(*Rejection)) && !errors.Is(err, writelock.ErrBusy)
+		if diskFailed && t.failures.shouldLog(fmt.Sprint("record of ", h.Replica)) {
 			t.cfg.Logger.Warn("handshake failed: the record of the peer cannot be written", "peer", h.Replica, "err", err)
 		}
 		return err
@@ -157,9 +165,9 @@ func (t *Transport) recordGossipedLastContacts(welcome *hello, helloSentAt time.
 }
 
 // encodeHello returns this replica's hello for replica to. dialed is the address that was dialed, or "" for a welcome.
-func (t *Transport) encodeHello(to uint64, dialed string) ([]byte, error) {
+func (t *Transport) encodeHello(ctx context.Context, to uint64, dialed string) ([]byte, error) {
 	if t.cfg.BeforeHello != nil {
-		if err := t.cfg.BeforeHello(); err != nil {
+		if err := t.cfg.BeforeHello(ctx); err != nil {
 			return nil, err
 		}
 	}

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"path/filepath"
@@ -62,7 +63,7 @@ func TestRemoved(t *testing.T) {
 			require.Equal(t, CodeRemoved, r.Code)
 		}
 	}
-	require.NoError(t, a.book.AddAddress(2, "anywhere:1", time.Now()))
+	require.NoError(t, a.book.AddAddress(t.Context(), 2, "anywhere:1", time.Now()))
 	require.Empty(t, a.book.Address(2), "it stays removed")
 }
 
@@ -108,11 +109,11 @@ func TestIntroduced(t *testing.T) {
 	b := setup{id: Identity{Replica: 2}}.start(t)
 	c := setup{id: Identity{Replica: 3}}.start(t)
 	now := time.Now()
-	require.NoError(t, a.book.AddAddress(4, "wrong:1", now))
+	require.NoError(t, a.book.AddAddress(t.Context(), 4, "wrong:1", now))
 	_, err := b.dial(t, 1, a)
 	require.NoError(t, err)
 	require.Equal(t, "wrong:1", b.book.Address(4))
-	require.NoError(t, a.book.AddAddress(4, "right:1", now.Add(-time.Hour)), "by a clock that is behind")
+	require.NoError(t, a.book.AddAddress(t.Context(), 4, "right:1", now.Add(-time.Hour)), "by a clock that is behind")
 	require.Equal(t, "right:1", a.book.Address(4))
 	require.False(t, a.book.EverConnected(4))
 	_, err = b.dial(t, 1, a)
@@ -142,7 +143,7 @@ func TestIntroduced(t *testing.T) {
 		require.Equal(t, moved.addr, n.book.Address(4))
 		require.True(t, n.book.WantsVote(4))
 	}
-	require.NoError(t, c.book.AddAddress(4, "over its head:1", time.Now()))
+	require.NoError(t, c.book.AddAddress(t.Context(), 4, "over its head:1", time.Now()))
 	require.Equal(t, moved.addr, c.book.Address(4))
 }
 
@@ -160,7 +161,7 @@ func TestRelocated(t *testing.T) {
 	meet(moves, 1, a)
 	meet(b, 1, a)
 	for i, at := range []string{"wrong:1", "right:1"} {
-		require.NoError(t, a.book.OverrideAddress(4, at, time.Now().Add(-time.Duration(i)*time.Hour)), "by a clock that is set back")
+		require.NoError(t, a.book.OverrideAddress(t.Context(), 4, at, time.Now().Add(-time.Duration(i)*time.Hour)), "by a clock that is set back")
 		meet(b, 1, a)
 		for _, n := range []*node{a, b} {
 			require.Equal(t, at, n.book.Address(4))
@@ -186,7 +187,7 @@ func TestRelocated(t *testing.T) {
 	meet(b, 1, a)
 	require.Equal(t, later.addr, a.book.Address(4))
 	require.NoError(t, a.book.Remove(4))
-	require.NoError(t, a.book.OverrideAddress(4, "anywhere:1", time.Now()))
+	require.NoError(t, a.book.OverrideAddress(t.Context(), 4, "anywhere:1", time.Now()))
 	require.Empty(t, a.book.Address(4), "it stays removed")
 }
 
@@ -243,7 +244,7 @@ func TestGreetingLengths(t *testing.T) {
 	h := hello{Identity: Identity{Cluster: "c", Replica: 1, DiskID: DiskID{1}, Address: "a:1"}, to: 2}
 	store, err := CreateStore(filepath.Join(t.TempDir(), "peers.json"))
 	require.NoError(t, err)
-	require.NoError(t, store.updateLocked(func(records map[uint64]peerState, removed map[uint64]bool) {
+	require.NoError(t, store.updateLocked(store.save, func(records map[uint64]peerState, removed map[uint64]bool) {
 		for id := uint64(2); len(records) < maxPeers; id++ {
 			records[id] = peerState{diskID: DiskID{1}, advertisement: advertisement{address: fmt.Sprintf("%0250d:1", id), zone: fmt.Sprintf("%064d", id)}}
 		}
@@ -285,16 +286,16 @@ func TestGreetingLengths(t *testing.T) {
 func TestBookIsFull(t *testing.T) {
 	store, err := CreateStore(filepath.Join(t.TempDir(), "peers.json"))
 	require.NoError(t, err)
-	require.NoError(t, store.updateLocked(func(records map[uint64]peerState, _ map[uint64]bool) {
+	require.NoError(t, store.updateLocked(store.save, func(records map[uint64]peerState, _ map[uint64]bool) {
 		for id := range uint64(maxPeers) {
 			records[id+2] = peerState{diskID: DiskID{1}, epoch: 1}
 		}
 	}))
-	require.NoError(t, store.AddAddress(2, "known:1", time.Now()))
-	require.ErrorIs(t, store.AddAddress(999, "one:1", time.Now()), ErrFull)
+	require.NoError(t, store.AddAddress(t.Context(), 2, "known:1", time.Now()))
+	require.ErrorIs(t, store.AddAddress(t.Context(), 999, "one:1", time.Now()), ErrFull)
 	require.NoError(t, store.Remove(2))
-	require.NoError(t, store.AddAddress(999, "one:1", time.Now()))
-	_, _, _, err = store.admit(1, &hello{Identity: Identity{Replica: 999, DiskID: DiskID{2}, Epoch: 1}})
+	require.NoError(t, store.AddAddress(t.Context(), 999, "one:1", time.Now()))
+	_, _, _, err = store.admit(t.Context(), 1, &hello{Identity: Identity{Replica: 999, DiskID: DiskID{2}, Epoch: 1}})
 	require.NoError(t, err)
 	var h hello
 	h.Replica, h.DiskID = 1, DiskID{3}
@@ -312,7 +313,7 @@ func TestEvictSurvivesADisconnect(t *testing.T) {
 			a.Disconnect(map[uint64]string{2: ""})
 			return nil
 		})
-		a = setup{host: network.NewHost("a"), id: Identity{Replica: 1}, show: disconnect}.start(t)
+		a = setup{host: network.NewHost("a"), id: Identity{Replica: 1}, show: func(context.Context) error { return disconnect() }}.start(t)
 		b := setup{host: network.NewHost("b"), id: Identity{Replica: 2}}.start(t)
 		_, err := a.book.Bind(1, map[uint64]DiskID{1: {1}, 2: {99}})
 		require.NoError(t, err)

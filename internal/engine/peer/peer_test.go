@@ -49,7 +49,7 @@ type setup struct {
 	told   map[uint64]string
 	logger *slog.Logger
 	dial   func(ctx context.Context, addr string) (net.Conn, error)
-	show   func() error
+	show   func(context.Context) error
 }
 
 func (s setup) start(t testing.TB) *node {

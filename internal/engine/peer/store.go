@@ -2,6 +2,7 @@ package peer
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/engine/writelock"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
@@ -20,9 +22,16 @@ import (
 // (process starts) and addresses. Changes are written to its file before the connection that caused them carries any
 // message, so a vote or an acknowledgment only ever counts if it comes from a recorded disk.
 type Store struct {
+	// BeforeWrite, if set, is called at the start of each write, so that a test can make the write hang. Set it before
+	// the Store is shared.
+	BeforeWrite func()
+
 	path string
 
-	mu      sync.Mutex
+	// writeMu is held while the file is written. Only its holder changes records, removed and bindings.
+	writeMu *writelock.Mutex
+
+	mu      sync.Mutex // guards the fields below; acquired after writeMu, and never held during a write
 	records map[uint64]peerState
 	removed map[uint64]bool // replicas that were removed from the cluster; they have no record
 	changed proc.Broadcast  // notified when the set of peers or an address changes
@@ -81,11 +90,11 @@ const storeFormat = 1
 // CreateStore creates an empty Store at path.
 func CreateStore(path string) (*Store, error) {
 	s := newStore(path)
-	return s, s.save(s.records, s.removed)
+	return s, s.save(s.records, s.removed, s.Bindings())
 }
 
 func newStore(path string) *Store {
-	s := &Store{path: path, records: make(map[uint64]peerState), removed: make(map[uint64]bool),
+	s := &Store{path: path, writeMu: writelock.New(), records: make(map[uint64]peerState), removed: make(map[uint64]bool),
 		bootHistories: make(map[uint64]BootHistory), conflicts: make(map[uint64]diskConflict)}
 	s.bindings.Store(&map[uint64]DiskID{})
 	return s
@@ -206,54 +215,55 @@ func (s *Store) NextID(others ...uint64) uint64 {
 
 // AddAddress records the address of a replica that was just added. It replaces an address that another replica supplied
 // earlier, regardless of clock skew, but not one that the replica advertised itself. It returns ErrFull if the Store is
-// full.
-func (s *Store) AddAddress(replica uint64, address string, at time.Time) error {
-	return s.setAddress(replica, address, at, false /* override */)
+// full. ctx limits the wait for earlier writes.
+func (s *Store) AddAddress(ctx context.Context, replica uint64, address string, at time.Time) error {
+	return s.setAddress(ctx, replica, address, at, false /* override */)
 }
 
 // OverrideAddress records a new address for a replica that is unreachable at the one that it advertised. The override
 // takes precedence over what the replica has advertised so far, until it next advertises an address.
-func (s *Store) OverrideAddress(replica uint64, address string, at time.Time) error {
-	return s.setAddress(replica, address, at, true /* override */)
+func (s *Store) OverrideAddress(ctx context.Context, replica uint64, address string, at time.Time) error {
+	return s.setAddress(ctx, replica, address, at, true /* override */)
 }
 
-func (s *Store) setAddress(replica uint64, address string, at time.Time, override bool) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	r, known := s.records[replica]
-	switch {
-	case s.removed[replica]:
-		return nil
-	case !known && len(s.records) >= maxPeers:
-		return ErrFull
-	case r.advertisement.epoch > 0 && !override, r.address == address:
-		return nil
-	}
-	r.addressVersion, r.address = max(at.UnixMilli(), r.addressVersion+1), address
-	return s.updateLocked(func(records map[uint64]peerState, _ map[uint64]bool) { records[replica] = r })
+func (s *Store) setAddress(ctx context.Context, replica uint64, address string, at time.Time, override bool) error {
+	return s.transact(ctx, func(save saveFunc) error {
+		r, known := s.records[replica]
+		switch {
+		case s.removed[replica]:
+			return nil
+		case !known && len(s.records) >= maxPeers:
+			return ErrFull
+		case r.advertisement.epoch > 0 && !override, r.address == address:
+			return nil
+		}
+		r.addressVersion, r.address = max(at.UnixMilli(), r.addressVersion+1), address
+		return s.updateLocked(save, func(records map[uint64]peerState, _ map[uint64]bool) { records[replica] = r })
+	})
 }
 
 // Remove records that replicas were removed from the cluster. Their IDs are rejected from then on.
 func (s *Store) Remove(replicas ...uint64) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.updateLocked(func(records map[uint64]peerState, removed map[uint64]bool) {
-		for _, id := range replicas {
-			removed[id] = true
-			delete(records, id)
-			delete(s.conflicts, id)
-		}
+	return s.transact(context.Background(), func(save saveFunc) error {
+		err := s.updateLocked(save, func(records map[uint64]peerState, removed map[uint64]bool) {
+			for _, id := range replicas {
+				removed[id] = true
+				delete(records, id)
+			}
+		})
+		maps.DeleteFunc(s.conflicts, func(id uint64, _ diskConflict) bool { return s.removed[id] })
+		return err
 	})
 }
 
 // updateLocked applies change to a copy of the state, and persists the copy before it takes effect.
-func (s *Store) updateLocked(change func(records map[uint64]peerState, removed map[uint64]bool)) error {
+func (s *Store) updateLocked(save saveFunc, change func(records map[uint64]peerState, removed map[uint64]bool)) error {
 	records, removed := maps.Clone(s.records), maps.Clone(s.removed)
 	change(records, removed)
 	if maps.Equal(records, s.records) && maps.Equal(removed, s.removed) {
 		return nil
 	}
-	if err := s.save(records, removed); err != nil {
+	if err := save(records, removed, s.Bindings()); err != nil {
 		return err
 	}
 	sameAddress := func(a, b peerState) bool { return a.address == b.address }
@@ -272,13 +282,20 @@ func (s *Store) updateLocked(change func(records map[uint64]peerState, removed m
 //   - conflicts: the unbound IDs for which the sender has recorded a different disk.
 //
 // The error is a *Rejection if the sender must be rejected. Any other error means that the store could not be written.
-func (s *Store) admit(self uint64, h *hello) (disconnect []uint64, superseded map[uint64]string, conflicts []diskConflict, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+// ctx limits the wait for earlier writes.
+func (s *Store) admit(ctx context.Context, self uint64, h *hello) (disconnect []uint64, superseded map[uint64]string, conflicts []diskConflict, err error) {
+	err = s.transact(ctx, func(save saveFunc) (err error) {
+		disconnect, superseded, conflicts, err = s.admitLocked(save, self, h)
+		return err
+	})
+	return disconnect, superseded, conflicts, err
+}
+
+func (s *Store) admitLocked(save saveFunc, self uint64, h *hello) (disconnect []uint64, superseded map[uint64]string, conflicts []diskConflict, err error) {
 	if err := s.checkLocked(self, h); err != nil {
 		return nil, nil, nil, err
 	}
-	superseded, conflicts, err = s.mergeBindingsLocked(self, h)
+	superseded, conflicts, err = s.mergeBindingsLocked(save, self, h)
 	if err != nil {
 		return nil, nil, nil, err
 	}
@@ -288,7 +305,7 @@ func (s *Store) admit(self uint64, h *hello) (disconnect []uint64, superseded ma
 			newlyRemoved = append(newlyRemoved, id)
 		}
 	}
-	err = s.updateLocked(func(records map[uint64]peerState, removed map[uint64]bool) {
+	err = s.updateLocked(save, func(records map[uint64]peerState, removed map[uint64]bool) {
 		for _, id := range newlyRemoved {
 			removed[id] = true
 			delete(records, id)
@@ -407,8 +424,8 @@ func (s *Store) fillHello(h *hello, sinceContact func(replica uint64) time.Durat
 	s.fillBindingsLocked(h)
 }
 
-func (s *Store) save(records map[uint64]peerState, removed map[uint64]bool) error {
-	file := storeFile{Format: storeFormat, Peers: []peerRecord{}, Removed: slices.Sorted(maps.Keys(removed)), Bindings: s.bindingRecords()}
+func (s *Store) save(records map[uint64]peerState, removed map[uint64]bool, bindings map[uint64]DiskID) error {
+	file := storeFile{Format: storeFormat, Peers: []peerRecord{}, Removed: slices.Sorted(maps.Keys(removed)), Bindings: bindingRecords(bindings)}
 	for _, id := range slices.Sorted(maps.Keys(records)) {
 		r := records[id]
 		file.Peers = append(file.Peers, peerRecord{Replica: id, DiskID: r.diskID.String(), Epoch: r.epoch, Incarnation: r.incarnation,
@@ -417,6 +434,9 @@ func (s *Store) save(records map[uint64]peerState, removed map[uint64]bool) erro
 	raw, err := json.MarshalIndent(file, "", "  ")
 	if err != nil {
 		return err
+	}
+	if s.BeforeWrite != nil {
+		s.BeforeWrite()
 	}
 	return ReplaceFile(s.path, append(raw, '\n'))
 }

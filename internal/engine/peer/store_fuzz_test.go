@@ -24,7 +24,7 @@ func FuzzOpenBook(f *testing.F) {
 			require.ErrorIs(t, err, ErrStoreDamaged)
 			return
 		}
-		require.NoError(t, b.save(b.records, b.removed))
+		require.NoError(t, b.save(b.records, b.removed, b.Bindings()))
 		again, err := OpenStore(path)
 		require.NoError(t, err)
 		require.Equal(t, b.records, again.records)

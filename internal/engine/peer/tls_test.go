@@ -326,7 +326,7 @@ func TestCertificateMustMatchTheConfiguredAddress(t *testing.T) {
 		require.ErrorContains(t, err, "the certificate is for 127.0.0.1, which is not among its Peers or Members")
 	}
 	// Nor has an address that a peer has reported.
-	require.NoError(t, b.book.AddAddress(1, a.addr, time.Now()))
+	require.NoError(t, b.book.AddAddress(t.Context(), 1, a.addr, time.Now()))
 	_, refusal := a.dial(t, 2, b)
 	require.ErrorContains(t, refusal, "the certificate is for 127.0.0.1, but replica 1 needs one for one.test")
 	// A replica that moved has the old one's name.

@@ -73,8 +73,8 @@ type Config struct {
 	OnMemberExpected func()
 	// BeforeHello, if set, is called before each hello is sent. A hello tells a peer about the current boot (process
 	// start). BeforeHello is thus the last chance to record on disk that peers may know this boot. If BeforeHello
-	// returns an error, the hello is not sent.
-	BeforeHello func() error
+	// returns an error, the hello is not sent. ctx ends with the handshake.
+	BeforeHello func(ctx context.Context) error
 	// TLS, if set, enables mutual TLS on all connections.
 	TLS *Certificates
 	// ConfiguredAddresses returns the addresses of a replica according to local configuration, as opposed to those that

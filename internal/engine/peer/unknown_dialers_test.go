@@ -89,7 +89,7 @@ func TestOnlyPeersLearnAboutTheCluster(t *testing.T) {
 				peers = append(peers, uri("quorumlock://secret/7"))
 			}
 			if !cfg.TLS.shared && tr.cfg.Store != nil {
-				require.NoError(t, tr.cfg.Store.AddAddress(8, "unlisted.test:7000", time.Now()))
+				require.NoError(t, tr.cfg.Store.AddAddress(t.Context(), 8, "unlisted.test:7000", time.Now()))
 				peers = append(peers, host("unlisted.test"))
 			}
 			for _, peer := range peers {

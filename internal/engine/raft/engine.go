@@ -93,7 +93,7 @@ type Host interface {
 	// Connect opens a stream to another replica, which receives the other end in Events.OnStream.
 	Connect(ctx context.Context, replica uint64) (Stream, error)
 
-	// Observe returns what this replica knows of the others. It blocks while their records are written to disk.
+	// Observe returns what this replica knows of the others. It never waits for a write to the disk.
 	Observe() Observation
 
 	// Lag returns what delays the replicas. It never blocks, and also works during Close.
@@ -136,8 +136,7 @@ type Observation struct {
 
 // A Lag is a snapshot of what delays the replicas.
 type Lag struct {
-	// PendingWrite is how long a write of this replica has been waiting for the disk. A write to a metadata file is timed
-	// from the first snapshot that observes it.
+	// PendingWrite is how long a write of this replica has been waiting for the disk.
 	PendingWrite   time.Duration
 	AwaitsSnapshot bool                   // this replica has been waiting for a snapshot for several election timeouts
 	Delays         map[uint64]DelayReport // the latest report of each replica; older releases send none

@@ -9,6 +9,8 @@ import (
 	"slices"
 
 	"github.com/lni/vfs"
+
+	"github.com/quorumlock/quorumlock/internal/engine/writelock"
 )
 
 // Open recovers the log in dir, or creates one. It never silently drops acknowledged data: if the log is damaged, it
@@ -25,7 +27,7 @@ func OpenReadOnly(fs vfs.FS, dir string) (*Store, error) {
 
 func newStore(fs vfs.FS, dir string, options Factory, readOnly bool) *Store {
 	s := &Store{fs: fs, dir: dir, segSize: options.SegmentSize, readThrottle: options.ReadThrottle, onSync: options.OnSync, readOnly: readOnly,
-		writeMu: newHoldTimeMutex(), nodes: make(nodeTable), sequence: 1}
+		writeMu: writelock.New(), nodes: make(nodeTable), sequence: 1}
 	if s.segSize <= 0 {
 		s.segSize = DefaultSegmentSize
 	}

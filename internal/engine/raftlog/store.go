@@ -12,6 +12,8 @@ import (
 	"github.com/lni/dragonboat/v4/config"
 	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/vfs"
+
+	"github.com/quorumlock/quorumlock/internal/engine/writelock"
 )
 
 const (
@@ -81,7 +83,7 @@ type Store struct {
 
 	// writeMu is held while a record is built and written. Only its holder modifies the fields below, and it may read
 	// all of them without mu.
-	writeMu   *holdTimeMutex
+	writeMu   *writelock.Mutex
 	buffer    []byte
 	changes   []change
 	salt      frameSalt // mixed into the checksum of each frame (a record on disk)
@@ -120,9 +122,7 @@ func (s *Store) Close() error {
 		return nil
 	}
 	if s.readOnly {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.failed = errClosed
+		s.markClosed()
 		return s.closeFiles()
 	}
 	var changes []change
@@ -140,10 +140,16 @@ func (s *Store) Close() error {
 	if err == nil {
 		err = s.dirFile.Sync()
 	}
+	s.markClosed()
+	return errors.Join(err, s.closeFiles())
+}
+
+// markClosed keeps readers away from the files. The files can then be closed without s.mu, which matters because closing
+// a file may wait for the disk.
+func (s *Store) markClosed() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.failed = errClosed
-	return errors.Join(err, s.closeFiles())
 }
 
 func (s *Store) closeFiles() error {
@@ -226,6 +232,9 @@ func (s *Store) append(changes []change) error {
 	}
 	return nil
 }
+
+// PendingWrite returns how long the current write has been in progress, or 0 if there is none. It never blocks.
+func (s *Store) PendingWrite() time.Duration { return s.writeMu.HeldFor() }
 
 // AwaitSaved waits until a replica has durably reached the given term, and the given index unless its term is higher. It
 // reports false if ctx ends first.

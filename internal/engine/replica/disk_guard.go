@@ -1,12 +1,14 @@
 package replica
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
 
 	"github.com/lni/dragonboat/v4/statemachine"
 
+	"github.com/quorumlock/quorumlock/internal/engine/writelock"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
@@ -50,7 +52,8 @@ func (g *diskGuard) hasDroppedWrites() bool { return g.hasFailed() && proc.IsClo
 
 // observe fails the replica if err is a disk failure, and returns err. If g is nil, it only returns err.
 func (g *diskGuard) observe(err error) error {
-	if g != nil && err != nil && !outOfDescriptors(err) {
+	isTemporary := outOfDescriptors(err) || errors.Is(err, writelock.ErrBusy)
+	if g != nil && err != nil && !isTemporary {
 		g.fail(err)
 	}
 	return err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/engine/writelock"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
@@ -35,17 +36,16 @@ func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 	// from its own ctx.
 	read, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.requestTimeout(ctx))
 	defer cancel()
-	go func() { // cancels the read if the replica closes, since Close waits for Membership to return
-		select {
-		case <-r.closing:
-		case <-ctx.Done():
-		case <-read.Done():
+	// The read takes the mutex of dragonboat's state machine, which is held while bindDiskIDs writes to the disk.
+	var all *dragonboat.Membership
+	err := r.runDetached(ctx, func() (err error) {
+		if all, err = r.host.SyncGetShardMembership(read, s.id); err != nil {
+			return fmt.Errorf("%w: %w", raft.ErrOutcomeUnknown, err)
 		}
-		cancel()
-	}()
-	all, err := r.host.SyncGetShardMembership(read, s.id)
+		return nil
+	})
 	if err != nil {
-		return raft.Membership{}, r.closedOr(fmt.Errorf("%w: %w", raft.ErrOutcomeUnknown, err))
+		return raft.Membership{}, r.closedOr(err)
 	}
 	m := raft.Membership{Removed: make(map[uint64]bool), Contacted: make(map[uint64]bool), ConfigChangeID: all.ConfigChangeID}
 	for id := range all.Removed {
@@ -134,11 +134,19 @@ func (r *Replica) AnnounceAddress(ctx context.Context, replica uint64, address s
 	if replica == r.id {
 		return nil
 	}
-	switch err := record(replica, address, time.Now()); {
-	case errors.Is(err, peer.ErrFull):
-		return fmt.Errorf("%w: %w: remove other replicas first", errs.ErrMember, err)
-	case err != nil:
-		return fmt.Errorf("%w: %w", errs.ErrDirectory, err)
+	err := r.runDetached(ctx, func() error {
+		switch err := record(ctx, replica, address, time.Now()); {
+		case errors.Is(err, peer.ErrFull):
+			return fmt.Errorf("%w: %w: remove other replicas first", errs.ErrMember, err)
+		case errors.Is(err, writelock.ErrBusy):
+			return fmt.Errorf("%w: %w", raft.ErrDropped, err)
+		case err != nil:
+			return fmt.Errorf("%w: %w", errs.ErrDirectory, err)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	// Every handshake gossips the address. A member that misses this round asks for the address if it has none (see
 	// locateMembers). Otherwise it learns the address from a later handshake or from the replica itself.

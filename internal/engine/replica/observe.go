@@ -29,7 +29,7 @@ func (r *Replica) Observe() raft.Observation {
 
 // Lag implements raft.Host.
 func (r *Replica) Lag() raft.Lag {
-	pending := max(r.transport.logStore.PendingWrite(), r.metadataWriteTimer.pending(r.awaitMetadataWrites))
+	pending := max(r.transport.logStore.PendingWrite(), r.registry.store.PendingWrite(), r.dir.PendingWrite())
 	return raft.Lag{PendingWrite: pending, AwaitsSnapshot: r.transport.snapshotNotices.keepArriving(r.electionTimeout), Delays: r.delays.all()}
 }
 

@@ -25,6 +25,8 @@ type Platform struct {
 	SegmentSize int64               // size of a log segment in bytes
 	WrapFiles   func(vfs.FS) vfs.FS // wraps the file system of dragonboat's snapshots
 
+	BeforePeerWrite func() // see peer.Store.BeforeWrite
+
 	// OnClose is called during Close, after the last message or result has left the replica and before dragonboat
 	// stops. A write that is not durable by then was never acknowledged.
 	OnClose func()

@@ -9,6 +9,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -41,9 +42,8 @@ type Replica struct {
 	// timeouts holds the adaptive timeouts for a round of handshakes and for reading which replicas were removed.
 	timeouts struct{ handshake, readRemovals raft.Timeout }
 
-	forwarder          *forwarder    // sends proposals to the leader, and tracks them until they are applied
-	delays             delayTracker  // the latencies that the replicas report
-	metadataWriteTimer lockWaitTimer // detects a stalled write of a metadata file by waiting for the writer's mutex
+	forwarder *forwarder   // sends proposals to the leader, and tracks them until they are applied
+	delays    delayTracker // the latencies that the replicas report
 
 	slackFunc func(wakeups int) time.Duration // Config.SchedulingSlack: extra time for timeouts under CPU starvation
 
@@ -167,6 +167,21 @@ func (r *Replica) beginCall() bool {
 }
 
 func (r *Replica) endCall() { r.calls.Done() }
+
+// runDetached runs op, which may wait for the disk, in a goroutine that Close waits for. If ctx ends or the replica
+// closes first, runDetached returns an error while op goes on. Call it between beginCall and endCall.
+func (r *Replica) runDetached(ctx context.Context, op func() error) error {
+	done := make(chan error, 1)
+	r.calls.Go(func() { done <- op() })
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("%w: %w", raft.ErrOutcomeUnknown, ctx.Err())
+	case <-r.closing:
+		return raft.ErrClosed
+	}
+}
 
 // awaitTimer waits for a timer. It reports false if ctx is done or the replica is closing.
 func (r *Replica) awaitTimer(ctx context.Context, timer <-chan time.Time) bool {

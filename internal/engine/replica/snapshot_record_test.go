@@ -127,7 +127,7 @@ func newHistory(t *testing.T, change ...func(*Config)) history {
 		if start > 0 {
 			h.snapshot(1, last)
 		}
-		require.NoError(t, h.running[1].host.(*Replica).dir.MarkBootPublished())
+		require.NoError(t, h.running[1].host.(*Replica).dir.MarkBootPublished(t.Context()))
 		h.close(1)
 		*im = takeImage(t, h.dir)
 	}

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -114,6 +115,7 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 		// cfg.Contacts holds the addresses that a Joiner has just discovered, not the operator's.
 		r.registry.peersOption, r.registry.contactsOption, r.registry.discovered = cfg.Peers, nil, maps.Clone(cfg.Contacts)
 	}
+	store.BeforeWrite = cfg.BeforePeerWrite
 	store.GossipOnlyLatest(cfg.RememberedIDs)
 	r.transport = newRaftTransport(r, &cfg)
 	r.self = r.dir.Identity()
@@ -132,7 +134,7 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 		Authorized:          r.mayExchangeMessages,
 		OnRejected:          r.handleRejection,
 		OnDisconnect:        r.transport.filters.Disconnected,
-		BeforeHello:         func() error { return r.guard.observe(r.dir.MarkBootPublished()) }, // records on disk that a peer may learn of this boot
+		BeforeHello:         func(ctx context.Context) error { return r.guard.observe(r.dir.MarkBootPublished(ctx)) }, // records on disk that a peer may learn of this boot
 		Logger:              r.logger,
 		Faults:              cfg.Faults,
 

@@ -10,7 +10,8 @@ import (
 // instance, since any other replica would stop the process.
 type FailingDisk struct {
 	vfs.FS
-	err atomic.Pointer[error]
+	err     atomic.Pointer[error]
+	resumed atomic.Pointer[chan struct{}] // closed when syncs no longer hang; nil if they never did
 }
 
 // NewFailingDisk returns a working disk that keeps its files in fs, such as MachineDisk.
@@ -23,7 +24,12 @@ func NewFailingDisk(fs vfs.FS) *FailingDisk {
 
 // Wrap returns a view of fs that fails along with d.
 func (d *FailingDisk) Wrap(fs vfs.FS) vfs.FS {
-	return InjectErrors(fs, func() error { return *d.err.Load() })
+	return injectByOp(fs, func(op vfs.Op) error {
+		if op == vfs.OpSync {
+			d.AwaitSync()
+		}
+		return *d.err.Load()
+	})
 }
 
 // Fail makes all reads and writes return err, until Repair.
@@ -32,14 +38,32 @@ func (d *FailingDisk) Fail(err error) { d.err.Store(&err) }
 // Repair makes the disk work again.
 func (d *FailingDisk) Repair() { d.Fail(nil) }
 
-// InjectErrors returns a view of fs that calls inject before each operation, which fails if that returns an error.
-func InjectErrors(fs vfs.FS, inject func() error) vfs.FS {
-	return errorFS{vfs.Wrap(fs, injector(inject)), inject}
+// HangSyncs blocks every sync until resume is called.
+func (d *FailingDisk) HangSyncs() (resume func()) {
+	resumed := make(chan struct{})
+	d.resumed.Store(&resumed)
+	return func() { close(resumed) }
 }
 
-type injector func() error
+// AwaitSync blocks for as long as a sync would.
+func (d *FailingDisk) AwaitSync() {
+	if resumed := d.resumed.Load(); resumed != nil {
+		<-*resumed
+	}
+}
 
-func (f injector) MaybeError(vfs.Op) error { return f() }
+// InjectErrors returns a view of fs that calls inject before each operation, which fails if that returns an error.
+func InjectErrors(fs vfs.FS, inject func() error) vfs.FS {
+	return injectByOp(fs, func(vfs.Op) error { return inject() })
+}
+
+func injectByOp(fs vfs.FS, inject injector) vfs.FS {
+	return errorFS{vfs.Wrap(fs, inject), inject}
+}
+
+type injector func(vfs.Op) error
+
+func (f injector) MaybeError(op vfs.Op) error { return f(op) }
 
 // An errorFS also wraps the files that vfs.ErrorFS does not, such as the log's segments.
 type errorFS struct {

@@ -31,14 +31,15 @@ var mayImport = map[string][]string{
 	"internal/typed":    {},
 
 	// The replicated log, which knows nothing of locks.
-	"internal/engine/raft":    {},
-	"internal/engine/raftlog": {},
-	"internal/engine/memlog":  {"internal/engine/raft"},
-	"internal/engine/peer":    {"internal/engine/raft", "internal/pkg/backoff", "internal/pkg/hostport", "internal/pkg/proc", "internal/typed"},
-	"internal/engine/datadir": {"internal/engine/peer", "internal/engine/raft", "internal/engine/raftlog", "internal/pkg/errs", "internal/pkg/hostport"},
-	"internal/engine/join":    {"internal/engine/datadir", "internal/engine/peer", "internal/engine/raft", "internal/pkg/hostport"},
-	"internal/engine/filter":  {"internal/engine/raft"},
-	"internal/engine/replica": {"internal/pkg/proc", "internal/engine/...", "internal/pkg/backoff", "internal/pkg/errs", "internal/pkg/hostport", "internal/pkg/logqueue"},
+	"internal/engine/raft":      {},
+	"internal/engine/writelock": {},
+	"internal/engine/raftlog":   {"internal/engine/writelock"},
+	"internal/engine/memlog":    {"internal/engine/raft"},
+	"internal/engine/peer":      {"internal/engine/raft", "internal/engine/writelock", "internal/pkg/backoff", "internal/pkg/hostport", "internal/pkg/proc", "internal/typed"},
+	"internal/engine/datadir":   {"internal/engine/peer", "internal/engine/raft", "internal/engine/raftlog", "internal/engine/writelock", "internal/pkg/errs", "internal/pkg/hostport"},
+	"internal/engine/join":      {"internal/engine/datadir", "internal/engine/peer", "internal/engine/raft", "internal/pkg/hostport"},
+	"internal/engine/filter":    {"internal/engine/raft"},
+	"internal/engine/replica":   {"internal/pkg/proc", "internal/engine/...", "internal/pkg/backoff", "internal/pkg/errs", "internal/pkg/hostport", "internal/pkg/logqueue"},
 
 	// The roles of a node.
 	"internal/protocol":          role("internal/link"),
@@ -68,7 +69,7 @@ var mayImport = map[string][]string{
 	"adapters/...":           {".", "fencing", "adapters/internal/...", "locktest"},
 	"adapters/internal/once": {".", "internal/node", "internal/pkg/cron"},
 	"adapters/redistier":     {".", "fencing", "internal/boottime", "internal/holdctx"},
-	"metrics":                {"."},
+	"metrics":                {".", "sessions"},
 	"metrics/...":            {".", "metrics", "locktest", "fencing"},
 	"tracing":                {"."},
 	"remote":                 {".", "fencing", "remote/quorumlockv1", "remote/quorumlockv1/...", "internal/link", "internal/typed"},

@@ -28,6 +28,7 @@ func Install(o *quorumlock.Options, h *lab.Hardware) {
 	}
 	if disk, ok := h.Disk.(*lab.FailingDisk); ok { // the snapshots fail along with the log
 		ov.Platform.WrapFiles = disk.Wrap
+		ov.Platform.BeforePeerWrite = disk.AwaitSync
 	}
 	if h.OnClose != nil {
 		power := new(lab.PowerSwitch)
