@@ -187,7 +187,7 @@ func (h *handler) servePage(resp *responder, p page) error {
 	defer cancel()
 	switch {
 	case s.Health.Level != quorumlock.HealthNoMajority && !inGrace || lacksID(s):
-	case !s.Client:
+	case hasReplica(s):
 		resp.stale, ctx = true, context.WithValue(quorumlock.AllowStale(ctx), staleKey{}, true)
 	case !pagesServedBeforeID[resp.pageName] && resp.pageName != "live": // the read would only wait for its timeout
 		why := "No quorum, and this process has no replica whose last known state it could show. Ask a replica: "

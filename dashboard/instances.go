@@ -22,6 +22,12 @@ func knownInstances(n *quorumlock.Node) node.InstanceTable {
 	return (*node.Node)(n).Instances(ctx)
 }
 
+// hasReplica reports whether s describes a replica. Status.Client is also true for an instance that hosts a non-voter.
+func hasReplica(s quorumlock.Status) bool {
+	hasReplicaID := s.ReplicaID != 0 && !sessions.IsClient(s.ReplicaID)
+	return !s.Client || hasReplicaID
+}
+
 // processName names a replica or a client, by its instance if that is known.
 func processName(id uint64, instance string) string {
 	switch {

@@ -118,3 +118,27 @@ func TestPagesOfSurvivorsInAGracePeriod(t *testing.T) {
 		}
 	})
 }
+
+func TestNonVoterShowsItsOwnReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := namedInstances(t, 2)
+		voter := c.Voters()[0]
+		nonVoter := c.Except(voter)[0]
+		voter.Hold("invoice")
+		h := New(nonVoter.Node, Options{})
+		v := decoded[api.Cluster](t, get(h, "/cluster.json"))
+		require.Equal(t, "ok", v.Health)
+		require.True(t, v.Client, "scripts count the voters by this key")
+		require.Len(t, v.Members, 2)
+		for _, m := range v.Members {
+			require.Equal(t, m.Address == nonVoter.Address, m.Self)
+			require.Equal(t, m.Self, m.Replica == v.Replica)
+			require.Equal(t, m.Self, !m.Voting)
+		}
+
+		time.Sleep(reportsSettle)
+		c.Crash(voter)
+		nonVoter.AwaitSummary(quorumlock.HealthNoMajority, "")
+		require.Contains(t, get(h, "/locks.json").Body.String(), "invoice", "the last known state")
+	})
+}

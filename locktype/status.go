@@ -42,9 +42,10 @@ type Status struct {
 	// Client reports that this process has no replica: see package remote. On a client, the fields that only a replica
 	// knows are zero, notably Voters and everything in Groups except the leader and its term.
 	//
-	// On an instance (Options.Discover), Client is false while it hosts a voter, whose ID ReplicaID then is. Otherwise
-	// Voters, Health, ClusterID and Groups are those that the leader last reported, about a second ago. The locks of an
-	// instance always belong to a client number.
+	// On an instance (Options.Discover), Client is false while it hosts a voter. Otherwise Voters and Health are those
+	// that the leader last reported, about a second ago. ReplicaID, ClusterID and Groups describe the replica that the
+	// instance hosts, even a non-voter once it has caught up. Without such a replica, ReplicaID is a client number, and
+	// ClusterID and Groups come from the leader. The locks of an instance always belong to a client number.
 	Client bool
 	// Link is the ID of the replica that a client is connected to, or 0 if there is none.
 	Link uint64

@@ -17,7 +17,9 @@ import (
 func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) health.Report {
 	var own locktype.Status
 	var ownHealth health.Report
+	caughtUp := false
 	if r := in.Hosted(); r != nil {
+		caughtUp = r.RaftState().Ready
 		own, ownHealth = r.Status()
 	}
 	in.mu.Lock()
@@ -27,14 +29,21 @@ func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) hea
 	if c := in.cfg.Engine.Certificates; c != nil {
 		s.CertificateStart, s.Certificate = c.Validity()
 	}
-	if led := in.observed.summary; own.Err == nil && own.Voters[own.ReplicaID] != "" {
-		s.Client, s.ReplicaID, s.Epoch, s.ClusterID, s.MemberChanges = false, own.ReplicaID, own.Epoch, own.ClusterID, own.MemberChanges
-		s.Unreachable, s.Warnings, seen.Own, groups = own.Unreachable, own.Warnings, &ownHealth, own.Groups
+	hostsVoter := own.Err == nil && own.Voters[own.ReplicaID] != ""
+	hostsReplica := hostsVoter || own.Err == nil && caughtUp // a replica that is still joining would report an empty state
+	// Only a voter's health counts. An instance locks through the voters, whatever the state of its non-voting replica.
+	if led := in.observed.summary; hostsVoter {
+		s.Client = false
+		seen.Own = &ownHealth
 	} else if led != nil {
 		s.ClusterID, seen.Reported, groups = led.ClusterID, new(led.health()), led.Groups
 		if !in.hasLeaderLocked() {
 			in.reassessVotersLocked(seen.Reported)
 		}
+	}
+	if hostsReplica {
+		s.ReplicaID, s.Epoch, s.ClusterID, s.MemberChanges = own.ReplicaID, own.Epoch, own.ClusterID, own.MemberChanges
+		s.Unreachable, s.Warnings, groups = own.Unreachable, own.Warnings, own.Groups
 	}
 	for i := range min(len(groups), len(s.Groups)) {
 		g := groups[i]
