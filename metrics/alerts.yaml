@@ -85,35 +85,35 @@ groups:
       - alert: QuorumlockJobOverdue
         # A process may know only an older time, so the latest counts. In a rolling update that is briefly wrong in either
         # direction, which would reset a `for`. So this asks for two and a half of the last ten minutes.
-        expr: count_over_time((time() - max by (job, name) (quorumlock_job_due_timestamp_seconds) > 600)[10m:30s]) >= 5
+        expr: count_over_time((time() - max by (job, name, exported_name) (quorumlock_job_due_timestamp_seconds) > 600)[10m:30s]) >= 5
         labels:
           severity: warning
         annotations:
-          summary: The scheduled job {{ $labels.name }} of {{ $labels.job }} is overdue
+          summary: The scheduled job {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} is overdue
           description: A run was due over ten minutes ago, and none has succeeded since. See `quorumlock jobs` and the log. The alert ends about eight minutes after a success.
       - alert: QuorumlockJobSkipped
         # A new process may skip a run before its first scrape, which increase() misses.
         expr: |
-          count by (job, name) (
+          count by (job, name, exported_name) (
             increase(quorumlock_job_skips_total[1h]) > 0
               or (max_over_time(quorumlock_job_skips_total[1h]) > 0 unless max_over_time(quorumlock_job_skips_total[1h] offset 1h))
           )
         labels:
           severity: warning
         annotations:
-          summary: The scheduled job {{ $labels.name }} of {{ $labels.job }} has skipped a run
+          summary: The scheduled job {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} has skipped a run
           description: It will not be made up, and the log has its planned time. This is normal for a new job with Discover, and for a changed schedule.
       - alert: QuorumlockJobFailed
         # A frequent job can lose every second run, and never be overdue.
         expr: |
-          count by (job, name) (
+          count by (job, name, exported_name) (
             increase(quorumlock_job_failures_total[1h]) > 0
               or (max_over_time(quorumlock_job_failures_total[1h]) > 0 unless max_over_time(quorumlock_job_failures_total[1h] offset 1h))
           )
         labels:
           severity: info
         annotations:
-          summary: A run of the scheduled job {{ $labels.name }} of {{ $labels.job }} has failed
+          summary: A run of the scheduled job {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} has failed
           description: The log has its planned time and the error. Only AtLeastOnce repeats it, until the next run is due.
       - alert: QuorumlockElections
         # The counter adds up all Raft groups, and has_leader has a series for each.

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // A Collector exports one node's metrics. It is safe for concurrent use. After the node is closed, it exports the final
@@ -64,9 +65,11 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		refusals, lost, c.busiest, quotaUsed, quotaLimit, quotaRefusals,
 		lastContact, memberChanges, founded, certificateStart, certificateExpiry, build,
-		jobLastSuccess, jobDue, jobLastDuration, jobFailures, jobSkips, electionLeading, electionFailures,
 	} {
 		out <- d
+	}
+	for _, f := range namedFamilies {
+		out <- f.descForRegistration()
 	}
 }
 
@@ -74,13 +77,14 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	current := sample{c.node.Stats(), c.node.Status()}
 	for _, m := range unlabeledMetrics {
-		if !m.replicaOnly || !current.Client {
+		if !m.replicaOnly || hasReplica(&current.Status) {
 			out <- m.read(m.desc, &current)
 		}
 	}
 	c.collectGroups(out, &current.Status)
-	collectJobsAndElections(out, &current.Stats)
-	out <- prometheus.MustNewConstMetric(build, prometheus.GaugeValue, 1, version())
+	probe := &labelProbe{Metric: prometheus.MustNewConstMetric(build, prometheus.GaugeValue, 1, version())}
+	out <- probe // must precede the jobs and elections
+	collectJobsAndElections(out, &current.Stats, probe)
 	collectTime(out, founded, current.Founded)
 	collectTime(out, certificateStart, current.CertificateStart)
 	collectTime(out, certificateExpiry, current.Certificate)
@@ -89,7 +93,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 			out <- prometheus.MustNewConstMetric(lastContact, prometheus.GaugeValue, max(time.Since(r.LastContact).Seconds(), 0), strconv.FormatUint(r.ID, 10))
 		}
 	}
-	if !current.Client {
+	if hasReplica(&current.Status) {
 		for step, label := range stepLabels {
 			out <- prometheus.MustNewConstMetric(memberChanges, prometheus.CounterValue, float64(current.Stats.MemberChanges[step]), label)
 		}
@@ -112,10 +116,16 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
+// hasReplica reports whether s describes a replica. Status.Client is also true for an instance that hosts a non-voter.
+func hasReplica(s *quorumlock.Status) bool {
+	hasReplicaID := s.ReplicaID != 0 && !sessions.IsClient(s.ReplicaID)
+	return !s.Client || hasReplicaID
+}
+
 // collectTime omits an unknown time, since a zero would look decades old.
-func collectTime(out chan<- prometheus.Metric, d *prometheus.Desc, t time.Time, labels ...string) {
+func collectTime(out chan<- prometheus.Metric, d *prometheus.Desc, t time.Time) {
 	if !t.IsZero() {
-		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(t.Unix()), labels...)
+		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(t.Unix()))
 	}
 }
 
@@ -130,7 +140,7 @@ func (c *Collector) collectGroups(out chan<- prometheus.Metric, s *quorumlock.St
 			g.Leader = 0 // a failed node's last known leader is stale, and may be the node itself
 		}
 		for _, m := range c.groups {
-			if !m.replicaOnly || !s.Client {
+			if !m.replicaOnly || hasReplica(s) {
 				out <- prometheus.MustNewConstMetric(m.desc, prometheus.GaugeValue, m.value(&g, s.ReplicaID), labels...)
 			}
 		}

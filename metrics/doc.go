@@ -11,7 +11,7 @@
 // foundings. Expiries count once per group. Healing a lost disk, or updating a voter with Discover, counts one member
 // change of each step. Only founded_timestamp_seconds shows a founding that no process survived.
 //
-// Clients, and instances that host no voter, omit what only a replica knows, such as voters, locks and is_leader. The
+// Clients, and instances that host no replica, omit what only a replica knows, such as voters, locks and is_leader. The
 // gauge locks, wait_seconds and hold_seconds omit the fast tier. The buckets of time histograms grow by powers of four,
 // so quantiles are coarse, but means are exact. quorumlock.Refusal and quorumlock.Loss list the reasons and causes.
 //
@@ -32,6 +32,9 @@
 // The number of series does not depend on the number of locks. There are series per reason for a rejected acquire, per
 // cause of a lost lock, per quota and per Raft group. Each scheduled job and each election of this process has series
 // with its name in the label "name". No label contains the name of another lock, except with ByName.
+//
+// If the program adds a constant label "name" with prometheus.WrapRegistererWith, jobs and elections have the label
+// "exported_name" instead. ByName cannot be combined with such a constant label.
 //
 // With several Raft groups (quorumlock.Options.Groups), has_leader, is_leader, term, applied_index,
 // entries_since_snapshot, snapshot_age_seconds and locks have one series per group, with a "group" label that counts

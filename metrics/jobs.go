@@ -6,30 +6,38 @@ import (
 	"github.com/quorumlock/quorumlock"
 )
 
-// The label is "name", because Prometheus sets "job" to the scrape job.
 var (
-	jobLastSuccess  = desc("job_last_success_timestamp_seconds", "End of a job's last successful run in any process, as far as this one knows.", "name")
-	jobDue          = desc("job_due_timestamp_seconds", "Planned time of the run that a job waits for, as far as this process knows; in the past while the job is overdue.", "name")
-	jobLastDuration = desc("job_last_duration_seconds", "Duration of this process's last attempt to run a job.", "name")
-	jobFailures     = desc("job_failures_total", "Attempts to run a job that failed in this process, and runs that it found abandoned by another.", "name")
-	jobSkips        = desc("job_skips_total", "Planned runs that this process found missed, and that will not be made up.", "name")
+	jobLastSuccess  = &namedFamily{"job_last_success_timestamp_seconds", prometheus.GaugeValue, "End of a job's last successful run in any process, as far as this one knows."}
+	jobDue          = &namedFamily{"job_due_timestamp_seconds", prometheus.GaugeValue, "Planned time of the run that a job waits for, as far as this process knows; in the past while the job is overdue."}
+	jobLastDuration = &namedFamily{"job_last_duration_seconds", prometheus.GaugeValue, "Duration of this process's last attempt to run a job."}
+	jobFailures     = &namedFamily{"job_failures_total", prometheus.CounterValue, "Attempts to run a job that failed in this process, and runs that it found abandoned by another."}
+	jobSkips        = &namedFamily{"job_skips_total", prometheus.CounterValue, "Planned runs that this process found missed, and that will not be made up."}
 
-	electionLeading  = desc("election_leading", "1 if this process leads an election of election.Run.", "name")
-	electionFailures = desc("election_failures_total", "Terms of this process that were lost, or that an error of the function or the health check ended.", "name")
+	electionLeading  = &namedFamily{"election_leading", prometheus.GaugeValue, "1 if this process leads an election of election.Run."}
+	electionFailures = &namedFamily{"election_failures_total", prometheus.CounterValue, "Terms of this process that were lost, or that an error of the function or the health check ended."}
 )
 
-func collectJobsAndElections(out chan<- prometheus.Metric, s *quorumlock.Stats) {
+var namedFamilies = []*namedFamily{jobLastSuccess, jobDue, jobLastDuration, jobFailures, jobSkips, electionLeading, electionFailures}
+
+func collectJobsAndElections(out chan<- prometheus.Metric, s *quorumlock.Stats, probe *labelProbe) {
+	emit := func(f *namedFamily, name string, value float64) {
+		out <- namedSeries{family: f, probe: probe, name: name, value: value}
+	}
 	for name, j := range s.Jobs {
-		collectTime(out, jobLastSuccess, j.LastSuccess, name)
-		collectTime(out, jobDue, j.Due, name)
-		if j.LastDuration > 0 {
-			out <- prometheus.MustNewConstMetric(jobLastDuration, prometheus.GaugeValue, j.LastDuration.Seconds(), name)
+		if !j.LastSuccess.IsZero() {
+			emit(jobLastSuccess, name, float64(j.LastSuccess.Unix()))
 		}
-		out <- prometheus.MustNewConstMetric(jobFailures, prometheus.CounterValue, float64(j.Failures), name)
-		out <- prometheus.MustNewConstMetric(jobSkips, prometheus.CounterValue, float64(j.Skips), name)
+		if !j.Due.IsZero() {
+			emit(jobDue, name, float64(j.Due.Unix()))
+		}
+		if j.LastDuration > 0 {
+			emit(jobLastDuration, name, j.LastDuration.Seconds())
+		}
+		emit(jobFailures, name, float64(j.Failures))
+		emit(jobSkips, name, float64(j.Skips))
 	}
 	for name, e := range s.Elections {
-		out <- prometheus.MustNewConstMetric(electionLeading, prometheus.GaugeValue, boolToFloat(e.Leading), name)
-		out <- prometheus.MustNewConstMetric(electionFailures, prometheus.CounterValue, float64(e.Failures), name)
+		emit(electionLeading, name, boolToFloat(e.Leading))
+		emit(electionFailures, name, float64(e.Failures))
 	}
 }

@@ -3,6 +3,7 @@ package grafanatest
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -49,6 +50,40 @@ func TestRollingUpdatesFireNothing(t *testing.T) {
 			m.requireResolved()
 		})
 	}
+}
+
+func TestNonVoterIsMonitoredAsAReplica(t *testing.T) {
+	testenv.SkipSlow(t)
+	for _, voters := range []int{1, 3} {
+		monitored(t, fmt.Sprint("beside ", voters), testcluster.Discover(voters), func(t *testing.T, m *monitor) {
+			m.start(m.Schedule())
+			m.run(6 * time.Minute) // longer than QuorumlockDegraded waits
+			require.Len(t, m.Voters(), voters)
+			require.EqualValues(t, voters+1, m.panel("Replicas ready A"))
+			nonVoter := m.Except(m.Voters()...)[0]
+			require.Equal(t, m.familiesOf(m.Voters()[0]), m.familiesOf(nonVoter))
+
+			m.resign[nonVoter]()
+			heal := m.Partition(nonVoter)
+			m.run(6 * time.Minute)
+			m.requireFiring("ReplicaNotReady") // but no voter is missing
+			heal()
+			m.awaitHealthy()
+			m.requireResolved("ReplicaNotReady")
+		})
+	}
+}
+
+// familiesOf returns the names of a node's metrics, except those that depend on what its program has done.
+func (m *monitor) familiesOf(n *testcluster.Node) (names []string) {
+	families, err := m.registries[n].Gather()
+	require.NoError(m.t, err)
+	for _, f := range families {
+		if name := f.GetName(); !strings.HasPrefix(name, "quorumlock_job_") {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 func TestSlowFirstDeploymentFiresNothing(t *testing.T) {

@@ -57,6 +57,18 @@ func TestOverdueAlert(t *testing.T) {
 	}
 }
 
+func TestOverdueAlertTellsJobsApartUnderAConstantName(t *testing.T) {
+	s := newServer(t)
+	for s.now.Sub(s.start) < 20*time.Minute {
+		s.now = s.now.Add(scrapeInterval)
+		for name, due := range map[string]time.Time{"overdue": s.start, "punctual": s.now} {
+			s.sample("quorumlock_job_due_timestamp_seconds", job, instance(1), float64(due.Unix()), "name", "billing", "exported_name", name)
+		}
+	}
+	_, alerts := s.evaluate(t)
+	require.Contains(t, alerts, "JobOverdue")
+}
+
 func TestSkippedAndFailedAlerts(t *testing.T) {
 	for name, c := range map[string]struct {
 		counts [3]float64 // from the minutes 0, 70 and 80

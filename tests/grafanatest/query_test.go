@@ -205,7 +205,7 @@ func TestQueriesAreAnswered(t *testing.T) {
 				panel := where[:len(where)-len(" A")]
 				require.True(t, slices.Contains(c.empty, where) || slices.Contains(ofCalls, panel), where)
 			}
-			requireLegends(t, d, busy, c.labels)
+			requireLegends(t, d, busy, append(c.labels, "exported_name")) // only a constant label "name" brings that label
 			s.requireVariables(t, d)
 			s.requireAllShown(t, d)
 			requireNumbers(t, busy)
