@@ -105,6 +105,14 @@ func (t *tool) members() func(context.Context, []string) error {
 		}
 		ctx, cancel := context.WithTimeout(ctx, *wait)
 		defer cancel()
+		// Only the first argument can be an existing member. A new replica has no name yet.
+		if action := memberActions[at]; action.name != "add" && len(args) == 1+len(action.params) {
+			id, err := t.resolveReplica(ctx, args[1])
+			if err != nil {
+				return err
+			}
+			args[1] = id
+		}
 		if args[0] == "remove" && len(args) == 2 && !*yes {
 			if err := t.confirmRemoveLive(ctx, args[1]); err != nil {
 				return err

@@ -160,7 +160,7 @@ func TestMembersAddedAndRemoved(t *testing.T) {
 			"add 3 nowhere":             "nowhere",
 			"add 0 " + at:               "positive number",
 			"replace 1 1 " + at:         "is the one to be replaced",
-			"replace x 3 " + at:         "dead must be",
+			"replace x 3 " + at:         "no member has the id, name or address",
 			"add 4 " + nodes[0].Address: "address of replica 1",
 		} {
 			code, _, errs := tried(t, append([]string{"members", "-url", s.URL}, strings.Fields(args)...)...)

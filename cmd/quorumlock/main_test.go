@@ -372,11 +372,11 @@ func TestNamesCanBePassedBack(t *testing.T) {
 	}
 }
 
-// A long name or error stands in a line of its own, and moves no column.
+// A long name or error stays in its row, and moves no column of the other rows.
 func TestLongCellsMoveNoColumn(t *testing.T) {
 	long := strings.Repeat("x", maxColumnWidth+1)
 	table := formatTable("A\tB\tC", "1\t2\t3", long+"\t2\t3", "1\t"+long+"\t3", "1\t2\t"+long, "11\t"+long)
-	require.Equal(t, "A   B  C\n1   2  3\n"+long+"\n    2  3\n1   "+long+"\n       3\n1   2  "+long+"\n11  "+long+"\n", table)
+	require.Equal(t, "A   B  C\n1   2  3\n"+long+"  2  3\n1   "+long+"  3\n1   2  "+long+"\n11  "+long+"\n", table)
 }
 
 // Each command has an example that it accepts, and a place in the manual.

@@ -24,9 +24,13 @@ func (t *tool) printResult(v any, text string) error {
 	return e.Encode(v)
 }
 
-// maxColumnWidth is the maximum width of a column, in characters. After a longer cell the row continues on the next
-// line, so that one long name does not widen the whole table.
-const maxColumnWidth = 64
+// maxColumnWidth is the maximum width of a column, in characters. It has room for "instance " and a host name of 63. A
+// longer cell shifts the rest of its own row, so that one long name does not widen the whole table. A row never wraps,
+// because scripts read it as one line.
+const maxColumnWidth = 72
+
+// columnGap is the least number of spaces between two cells.
+const columnGap = 2
 
 // formatTable aligns a header and rows of tab-separated cells in columns.
 func formatTable(head string, rows ...string) string {
@@ -52,17 +56,15 @@ func (cs *columnWidths) format(rows []string) string {
 		}
 	}
 	for _, row := range rows {
-		end, begin := -2, 0 // end of the previous cell, and start of this one; cells are 2 spaces apart
+		written, columnStart := 0, 0 // in characters
 		for i, c := range strings.Split(row, "\t") {
-			if end+2 > begin {
-				b.WriteByte('\n')
-				end = 0
+			padding := 0
+			if i > 0 {
+				columnStart += widths[i-1] + columnGap
+				padding = max(columnStart-written, columnGap)
 			}
-			fmt.Fprintf(&b, "%*s%s", begin-max(end, 0), "", c)
-			end = begin + utf8.RuneCountInString(c)
-			if i < len(widths) {
-				begin += widths[i] + 2
-			}
+			fmt.Fprintf(&b, "%*s%s", padding, "", c)
+			written += padding + utf8.RuneCountInString(c)
 		}
 		b.WriteByte('\n')
 	}
