@@ -476,6 +476,8 @@ func (o *Options) nodeConfig() node.Config {
 // changes twice a second. New connections use the new files, and existing connections continue. If the new files are
 // unusable, the node logs a warning and keeps using the previous ones.
 //
+// Each field is a path, not the contents of a file. An error does not show a value that looks like a key.
+//
 // A certificate must be signed by an authority in the other replicas' CA file, and must allow both server and client
 // authentication. It must be valid for the replica's host, which is the name or IP address of its entry in the other
 // replicas' Peers or Members.

@@ -268,6 +268,9 @@ func (env environment) tlsFiles() (*quorumlock.TLSFiles, error) {
 			return nil, fmt.Errorf("%s%s contains PEM: it must be the path of a file", prefix, name)
 		}
 		path, err := env.path(name)
+		if err != nil && typed.MayBeKey(env.literal(name)) { // err quotes the value
+			return nil, fmt.Errorf("%s%s looks like a key or a certificate: it must be the path of a file", prefix, name)
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -66,9 +66,9 @@ func (dc *dashboardClient) tlsConfig() (*tls.Config, error) {
 		if name == "" {
 			continue
 		}
-		pem, err := os.ReadFile(name)
+		pem, err := typed.ReadPEMFile(name)
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("-cacert: %w", err)
 		}
 		conf.RootCAs = cmp.Or(conf.RootCAs, x509.NewCertPool())
 		if !conf.RootCAs.AppendCertsFromPEM(typed.PEM(pem)) { // PEM converts to UTF-8 without byte-order marks
@@ -81,10 +81,13 @@ func (dc *dashboardClient) tlsConfig() (*tls.Config, error) {
 	if dc.cert == "" || dc.key == "" {
 		return nil, errors.New("a client certificate needs both -cert and -key")
 	}
-	cert, certErr := os.ReadFile(dc.cert)
-	key, keyErr := os.ReadFile(dc.key)
-	if err := cmp.Or(certErr, keyErr); err != nil {
-		return nil, err
+	cert, err := typed.ReadPEMFile(dc.cert)
+	if err != nil {
+		return nil, fmt.Errorf("-cert: %w", err)
+	}
+	key, err := typed.ReadPEMFile(dc.key)
+	if err != nil {
+		return nil, fmt.Errorf("-key: %w", err)
 	}
 	pair, err := tls.X509KeyPair(typed.PEM(cert), typed.PEM(key))
 	conf.Certificates = []tls.Certificate{pair}

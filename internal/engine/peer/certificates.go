@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -83,7 +82,7 @@ func (f TLSFiles) read() (c pemContents, err error) {
 			errs = append(errs, fmt.Errorf("TLS.%s is empty: must be the path of a PEM file", file.field))
 			continue
 		}
-		raw, err := os.ReadFile(file.name)
+		raw, err := typed.ReadPEMFile(file.name)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("TLS.%s: %w", file.field, err))
 		}
