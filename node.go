@@ -41,6 +41,7 @@ func Open(opts Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	opts.warnOfUnexpandedCluster()
 	if opts.Discover != nil {
 		n, err := node.OpenInstance(opts.nodeConfig(), opts.Discover, opts.replicaConfig(), opts.overrides.OpenEngine)
 		return (*Node)(n), err

@@ -30,6 +30,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/session/quota"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/internal/typed"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -285,6 +286,14 @@ func (o *Options) validate(errorf func(string, ...any)) {
 	quota.Check(errorf, o.Quotas)
 	if err := o.loadTLS(); err != nil {
 		errorf("%w", err)
+	}
+}
+
+// warnOfUnexpandedCluster logs a name such as app.$(NAMESPACE). It is no error, since a cluster may already run under it.
+func (o *Options) warnOfUnexpandedCluster() {
+	if typed.HasUnexpandedVariable(o.Cluster) {
+		o.Logger.Warn("Options.Cluster contains a variable that was not expanded, so other clusters may have the same name. "+
+			"Processes with different cluster names reject each other, so a rolling update cannot correct the name", "cluster", o.Cluster)
 	}
 }
 
