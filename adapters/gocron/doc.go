@@ -71,6 +71,8 @@
 //   - gocron.WithStartDateTime and WithStartDateTimePast count from the given time. Give all replicas the same one. If
 //     it depends on a process's own start, the process may end before its first run.
 //   - gocron.WithIntervalFromCompletion counts from the replica's own last run, and uses the multiples until it has one.
+//   - gocron.WithLimitedRuns(1) makes the job a timer. It fires one whole interval after it was added or its scheduler
+//     started, so the process must live that long. A job with a higher limit fires at the multiples.
 //
 // If you install a custom cron parser with gocron.WithCronImplementation, its schedules other than "@every" must give
 // all replicas the same times.

@@ -15,15 +15,18 @@ import (
 // counts later runs from there, also after StopJobs. It must follow the user's options.
 func startAtMultiple(d gocron.JobDefinition) gocron.JobOption {
 	startAt := func(t time.Time) gocron.JobOption { return gocron.WithStartAt(gocron.WithStartDateTimePast(t)) }
-	return startOption(definedInterval(d), startAt,
+	return startOption(definedInterval(d), startAt, gocron.WithLimitedRuns(1),
 		startAt(time.Unix(1, 0)),                                                                    // the user has chosen the times
 		gocron.WithDisabledDistributedJobLocker(true), gocron.WithDistributedJobLocker(new(locker))) // no run is claimed
 }
 
-// startOption implements startAtMultiple for the jobs that have none of the exceptions.
-func startOption[J any, O ~func(*J, time.Time) error](interval time.Duration, startAt func(time.Time) O, exceptions ...O) O {
+// startOption implements startAtMultiple for the jobs that have neither singleRun nor any of the exceptions.
+func startOption[J any, O ~func(*J, time.Time) error](interval time.Duration, startAt func(time.Time) O, singleRun O, exceptions ...O) O {
 	return func(j *J, now time.Time) error {
 		if interval < time.Millisecond { // not an interval job, or one that NewJob refuses
+			return nil
+		}
+		if hasOption(j, singleRun) { // a timer, which the next multiple would fire early
 			return nil
 		}
 		for _, option := range exceptions {

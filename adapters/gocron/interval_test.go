@@ -128,3 +128,43 @@ func TestStopTimeBeforeTheFirstMultiple(t *testing.T) {
 		require.Empty(t, r.after(2*time.Hour))
 	})
 }
+
+// An interval job with one run is a timer, such as "expire this order in an hour". Each job is added in minute 50.
+func TestLimitedRuns(t *testing.T) {
+	for name, c := range map[string]struct {
+		limit   uint
+		startIn time.Duration // 0 for no start option
+		want    []int
+	}{
+		"one run waits a whole interval": {limit: 1, want: []int{110}},
+		"one run at a chosen multiple":   {limit: 1, startIn: 10 * time.Minute, want: []int{60}},
+		"two runs at the multiples":      {limit: 2, want: []int{60, 120}},
+		"two runs after a chosen delay":  {limit: 2, startIn: time.Hour, want: []int{110, 170}},
+	} {
+		for _, scope := range []string{"job", "global"} {
+			t.Run(name+"/"+scope, func(t *testing.T) {
+				for _, d := range []gocron.JobDefinition{gocron.DurationJob(time.Hour), gocron.CronJob("@every 1h", false)} {
+					synctest.Test(t, func(t *testing.T) {
+						l := &runLog{claims: journal{start: time.Now()}}
+						time.Sleep(50 * time.Minute)
+						options, global := []gocron.JobOption{gocron.WithLimitedRuns(c.limit)}, []gocron.JobOption{gocron.WithName("job")}
+						if c.startIn > 0 {
+							options = append(options, gocron.WithStartAt(gocron.WithStartDateTime(time.Now().Add(c.startIn))))
+						}
+						if scope == "global" {
+							options, global = global, options
+						}
+						s, err := newScheduler(&l.claims, Options{}, gocron.WithGlobalJobOptions(global...))
+						require.NoError(t, err)
+						s.Start()
+						_, err = s.NewJob(d, l.task(), options...)
+						require.NoError(t, err)
+						time.Sleep(4 * time.Hour)
+						require.NoError(t, s.Shutdown())
+						require.Equal(t, c.want, l.minutes, "%T", d)
+					})
+				}
+			})
+		}
+	}
+}

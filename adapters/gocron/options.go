@@ -8,9 +8,11 @@ import (
 // gocron has no API for reading a job's options. These functions compare the job with an empty one that got the option,
 // so they do not depend on the names of private fields. They are generic because the job's type is private too.
 
-// hasOption reports whether j has all the field values that option sets.
+// hasOption reports whether j has all the field values that option sets. Of a pointer, it compares the target.
 func hasOption[J any](j *J, option func(*J, time.Time) error) bool {
-	return matchFields(j, option, reflect.Value.Equal)
+	return matchFields(j, option, func(want, have reflect.Value) bool {
+		return reflect.Indirect(want).Equal(reflect.Indirect(have))
+	})
 }
 
 // hasOptionLike reports whether j got the option with any argument.
