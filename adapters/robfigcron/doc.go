@@ -61,4 +61,16 @@
 // With [Add], cron.Every and "@every" fire at the multiples of the interval since 1970, however briefly each process
 // lives. So "@every 24h" runs at midnight UTC. With [Once], the Cron counts the intervals from its own start, and a run
 // claims the latest multiple. A custom cron.Schedule must give all replicas the same times.
+//
+// # Reading an entry's interval
+//
+// A cron.ConstantDelaySchedule can only count from the Cron's start. So after [Add], the Entry.Schedule of an interval
+// job has another type. Its interval is the distance between two planned times:
+//
+//	next := entry.Schedule.Next(time.Now())
+//	interval := entry.Schedule.Next(next).Sub(next)
+//
+// If you need the type itself, use [Once]. The job then runs only in a process that outlives the interval.
+//
+//	c.Schedule(schedule, robfigcron.Once(node, name, schedule, options)(job))
 package robfigcron

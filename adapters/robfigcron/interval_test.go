@@ -93,3 +93,18 @@ func TestLostRunsAreReported(t *testing.T) {
 		fire(a, 3*time.Hour, "missed the runs from 2000-01-01T04:00:00Z until before 2000-01-01T06:00:00Z", skipped)
 	})
 }
+
+// The package comment gives these two ways to read an entry's interval.
+func TestEntryTellsItsInterval(t *testing.T) {
+	inBubble(t, func(t *testing.T, nodes []*quorumlock.Node) {
+		every, job := cron.Every(time.Hour), cron.FuncJob(func() {})
+		c := cron.New()
+
+		entry := c.Entry(Add(c, nodes[0], "added", every, job, Options{}))
+		next := entry.Schedule.Next(time.Now())
+		require.Equal(t, time.Hour, entry.Schedule.Next(next).Sub(next))
+
+		entry = c.Entry(c.Schedule(every, Once(nodes[0], "wrapped", every, Options{})(job)))
+		require.Equal(t, every, entry.Schedule)
+	})
+}
