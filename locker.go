@@ -45,7 +45,7 @@ func (l *syncLocker) Lock() {
 func (l *syncLocker) Unlock() {
 	hold := l.hold.Swap(nil)
 	if hold == nil {
-		panic(fmt.Errorf("quorumlock: Unlock of %q, which is not locked", l.name))
+		panic(fmt.Errorf("quorumlock: Unlock of %.*q, which is not locked", MaxNameLen, l.name))
 	}
 	defer func() { <-l.sem }()
 	err := hold.impl().ReleaseNoWait()

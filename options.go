@@ -271,13 +271,13 @@ func (o *Options) validate(errorf func(string, ...any)) {
 		o.checkReplica(errorf)
 	}
 	if n := len(o.Host); n > maxHostLen || !utf8.ValidString(o.Host) {
-		errorf("Host %q: must be UTF-8 of at most %d bytes", o.Host, maxHostLen)
+		errorf("Host %s: must be UTF-8 of at most %d bytes", check.Quote(o.Host), maxHostLen)
 	}
 	if n := len(o.Zone); n > peer.MaxZoneLen || !utf8.ValidString(o.Zone) {
-		errorf("Zone %q: must be UTF-8 of at most %d bytes", o.Zone, peer.MaxZoneLen)
+		errorf("Zone %s: must be UTF-8 of at most %d bytes", check.Quote(o.Zone), peer.MaxZoneLen)
 	}
 	if n := len(o.Cluster); n > 128 || !utf8.ValidString(o.Cluster) {
-		errorf("Cluster %q: must be UTF-8 of at most 128 bytes", o.Cluster)
+		errorf("Cluster %s: must be UTF-8 of at most 128 bytes", check.Quote(o.Cluster))
 	}
 	if o.Groups < 1 || o.Groups > MaxGroups {
 		errorf("Groups is %d: must be 1 to %d", o.Groups, MaxGroups)
@@ -368,7 +368,7 @@ func (o *Options) checkMembers(errorf func(string, ...any)) {
 	case !ok && o.ReplicaID != 0:
 		errorf("ReplicaID %d is not among Members %v", o.ReplicaID, slices.Sorted(maps.Keys(o.Members)))
 	case ok && !hostport.Same(address, o.Address):
-		errorf("Members[%d] is %q but Address is %q: they must be equal", o.ReplicaID, address, o.Address)
+		errorf("Members[%d] is %.300q but Address is %.300q: they must be equal", o.ReplicaID, address, o.Address)
 	}
 }
 
@@ -378,7 +378,7 @@ func (o *Options) checkContacts(errorf func(string, ...any)) {
 	replica.CheckAddresses(errorf, "Contacts", o.Contacts)
 	for _, id := range slices.Sorted(maps.Keys(o.Contacts)) {
 		if hostport.Same(o.Contacts[id], o.Address) {
-			errorf("Contacts[%d] is %q, the Address of this replica (ID %d): it must be the address of replica %d", id, o.Contacts[id], o.ReplicaID, id)
+			errorf("Contacts[%d] is %.300q, the Address of this replica (ID %d): it must be the address of replica %d", id, o.Contacts[id], o.ReplicaID, id)
 		}
 	}
 }

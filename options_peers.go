@@ -23,11 +23,11 @@ func (o *Options) checkPeers(errorf func(string, ...any)) {
 	for i, address := range o.Peers {
 		hostport.Check(errorf, fmt.Sprintf("Peers[%d]", i), address)
 		if first := slices.IndexFunc(o.Peers, sameAddressAs(address)); first < i {
-			errorf("Peers[%d] and Peers[%d] are the same address, %q and %q: each replica needs its own", first, i, o.Peers[first], address)
+			errorf("Peers[%d] and Peers[%d] are the same address, %.300q and %.300q: each replica needs its own", first, i, o.Peers[first], address)
 		}
 	}
 	if !slices.ContainsFunc(o.Peers, sameAddressAs(o.Address)) {
-		errorf("Address %q is not among Peers %q: the list has all replicas, this one included", o.Address, o.Peers)
+		errorf("Address %.300q is not among Peers %.300q: the list has all replicas, this one included", o.Address, o.Peers)
 	}
 }
 

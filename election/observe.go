@@ -4,12 +4,11 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"strconv"
 	"time"
-	"unicode/utf8"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -87,8 +86,8 @@ func Candidates(ctx context.Context, node *quorumlock.Node, name string) ([]Cand
 // closes. Errors are those of quorumlock.Node.Watch, and ErrInvalid.
 func Observe(ctx context.Context, node *quorumlock.Node, name string) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
-		if name == "" || len(name) > quorumlock.MaxNameLen || !utf8.ValidString(name) {
-			yield(Leader{}, &quorumlock.InvalidError{What: "name", Value: strconv.Quote(name), Rule: fmt.Sprintf("must be 1 to %d bytes of UTF-8", quorumlock.MaxNameLen)})
+		if err := check.Name(name); err != nil {
+			yield(Leader{}, err)
 			return
 		}
 		o := observer{name: name}

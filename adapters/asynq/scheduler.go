@@ -134,7 +134,7 @@ func (s *Scheduler) Register(name, cronspec string, task *asynq.Task, opts ...as
 	defer s.mu.Unlock()
 	for _, other := range s.entries {
 		if other.name == name {
-			return "", fmt.Errorf("%w: %q", ErrSameName, name)
+			return "", fmt.Errorf("%w: %s", ErrSameName, once.Quote(name))
 		}
 	}
 	placeholder := asynq.NewTask(task.Type(), task.Payload())

@@ -104,17 +104,17 @@ func (l *locker) lock(ctx context.Context, name string) (gocron.Lock, error) {
 		}
 	}
 	if err := l.awaitAdds(ctx); err != nil {
-		return nil, fmt.Errorf("%q: %w", name, err)
+		return nil, fmt.Errorf("%s: %w", once.Quote(name), err)
 	}
 	l.mu.Lock()
 	js, started := l.jobs[name], l.started
 	l.mu.Unlock()
 	if js == nil {
-		return nil, fmt.Errorf("%w: %q", ErrNotPlanned, name)
+		return nil, fmt.Errorf("%w: %s", ErrNotPlanned, once.Quote(name))
 	}
 	planned, passed, err := js.dueTime(l.clock.Now(), started)
 	if err != nil {
-		return nil, fmt.Errorf("%q: %w", name, err)
+		return nil, fmt.Errorf("%s: %w", once.Quote(name), err)
 	}
 	won, err := js.claimer.ClaimAfter(ctx, planned, passed, func(err error) { l.report(name, err) })
 	if err != nil {

@@ -125,7 +125,7 @@ func (s *scheduler) add(d gocron.JobDefinition, options []gocron.JobOption, crea
 		return j, err
 	}
 	if err := s.locker.addJob(j, js); err != nil {
-		return nil, errors.Join(fmt.Errorf("job %q: %w", j.Name(), err), s.RemoveJob(j.ID()))
+		return nil, errors.Join(fmt.Errorf("job %s: %w", once.Quote(j.Name()), err), s.RemoveJob(j.ID()))
 	}
 	return j, nil
 }

@@ -84,9 +84,9 @@ func checkClient(shard string, client rueidis.Client, prefix string) error {
 	hashTag := strings.Index(rest, "}") > 0
 	switch {
 	case client == nil:
-		return &quorumlock.InvalidError{What: "shard", Value: strconv.Quote(shard), Rule: "must have a client"}
+		return &quorumlock.InvalidError{What: "shard", Value: fmt.Sprintf("%.64q", shard), Rule: "must have a client"}
 	case client.Mode() == rueidis.ClientModeCluster && !hashTag:
-		return &quorumlock.InvalidError{What: "shard", Value: strconv.Quote(shard),
+		return &quorumlock.InvalidError{What: "shard", Value: fmt.Sprintf("%.64q", shard),
 			Rule: `must not be a Redis Cluster, unless Prefix has a hash tag such as "{quorumlock}:"`}
 	}
 	return nil

@@ -20,6 +20,9 @@ var ErrSkipped = errors.New("it was planned before this cluster began, and an ea
 // ClaimTime implements the public method, except that it returns ErrSkipped to every caller of a skipped run.
 func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error) {
 	m := n.manager
+	if err := check.Name(job); err != nil { // a TickError would quote the whole name
+		return false, err
+	}
 	if planned.IsZero() {
 		return false, check.Invalid("planned", "the zero time", "must be the planned time of the run")
 	}

@@ -51,14 +51,14 @@ func (c *Claims) ClaimAfter(ctx context.Context, planned time.Time, passed Sched
 	var missed time.Time
 	defer func() { // the user's callback must not delay the next claim
 		if !missed.IsZero() {
-			onMissed(fmt.Errorf("quorumlock: job %q: missed the runs from %s until before %s: the cluster has no claim of them",
-				c.job, missed.UTC().Format(time.RFC3339Nano), planned.UTC().Format(time.RFC3339Nano)))
+			onMissed(fmt.Errorf("quorumlock: job %s: missed the runs from %s until before %s: the cluster has no claim of them",
+				Quote(c.job), missed.UTC().Format(time.RFC3339Nano), planned.UTC().Format(time.RFC3339Nano)))
 		}
 	}()
 	select {
 	case <-c.sem:
 	case <-ctx.Done():
-		return false, fmt.Errorf("claim of %q for %s: %w", c.job, planned.UTC().Format(time.RFC3339Nano), ctx.Err())
+		return false, fmt.Errorf("claim of %s for %s: %w", Quote(c.job), planned.UTC().Format(time.RFC3339Nano), ctx.Err())
 	}
 	defer func() { c.sem <- struct{}{} }()
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)

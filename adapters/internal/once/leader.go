@@ -68,9 +68,9 @@ func (l *Leader) Err() error {
 		}
 	}
 	if cause == nil {
-		return fmt.Errorf("%q: %w", l.name, ErrNotLeading)
+		return fmt.Errorf("%s: %w", Quote(l.name), ErrNotLeading)
 	}
-	return fmt.Errorf("%q: %w: %w", l.name, ErrNotLeading, cause)
+	return fmt.Errorf("%s: %w: %w", Quote(l.name), ErrNotLeading, cause)
 }
 
 // Stop gives up the leadership and stops campaigning.

@@ -22,9 +22,9 @@ func CheckAddresses(report func(string, ...any), field string, addresses map[uin
 		}
 		hostport.Check(report, fmt.Sprintf("%s[%d]", field, id), addr)
 		if other, dup := seen[hostport.Canonical(addr)]; dup {
-			how := fmt.Sprintf("the same address %q", addr)
+			how := fmt.Sprintf("the same address %.300q", addr)
 			if addresses[other] != addr {
-				how = fmt.Sprintf("the same address in two spellings, %q and %q", addresses[other], addr)
+				how = fmt.Sprintf("the same address in two spellings, %.300q and %.300q", addresses[other], addr)
 			}
 			report("%s[%d] and %s[%d] have %s: each replica needs its own", field, other, field, id, how)
 			continue

@@ -19,7 +19,7 @@ func ProcessName(id uint64) string {
 func QuotaScope(prefix string, perSession bool) string {
 	scope := "all names"
 	if prefix != "" {
-		scope = fmt.Sprintf("names that begin with %q", prefix)
+		scope = fmt.Sprintf("names that begin with %.512q", prefix)
 	}
 	if perSession {
 		scope += ", per session"

@@ -16,6 +16,9 @@ import (
 // maxHostLen is the maximum length of a DNS name.
 const maxHostLen = 253
 
+// maxAddressLen is more than any host and port need.
+const maxAddressLen = 300
+
 // Check calls errorf if addr is not an address that other replicas can dial. field names the option in the message.
 func Check(errorf func(string, ...any), field, addr string) {
 	host, ok := splitHost(errorf, field, addr)
@@ -66,7 +69,7 @@ func CheckResolvable(field, addr string) (err error) {
 			"underscores or hyphens, and no hyphen at either end", field, addr, host)
 	}
 	if prefix := schemePrefix.FindString(addr); err != nil && prefix != "" {
-		return fmt.Errorf("%s %q: must be host:port, without %q: only the A and AAAA records of the host are looked up", field, addr, prefix)
+		return fmt.Errorf("%s %.300q: must be host:port, without %q: only the A and AAAA records of the host are looked up", field, addr, prefix)
 	}
 	return err
 }
@@ -81,6 +84,10 @@ var (
 func splitHost(errorf func(string, ...any), field, addr string) (host string, ok bool) {
 	if addr == "" {
 		errorf("%s is empty: must be host:port", field)
+		return "", false
+	}
+	if len(addr) > maxAddressLen { // the other messages quote the whole address
+		errorf("%s %.32q... of %d bytes: must be host:port, with a host of at most %d bytes", field, addr, len(addr), maxHostLen)
 		return "", false
 	}
 	host, port, err := net.SplitHostPort(addr)

@@ -67,7 +67,7 @@ var mayImport = map[string][]string{
 	"dashboard/...":          {}, // programs that read the JSON link no Raft
 	"cmd/...":                {"internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed"},
 	"adapters/...":           {".", "fencing", "adapters/internal/...", "locktest"},
-	"adapters/internal/once": {".", "internal/node", "internal/pkg/cron"},
+	"adapters/internal/once": {".", "internal/node", "internal/pkg/check", "internal/pkg/cron"},
 	"adapters/redistier":     {".", "fencing", "internal/boottime", "internal/holdctx"},
 	"metrics":                {".", "sessions"},
 	"metrics/...":            {".", "metrics", "locktest", "fencing"},
