@@ -292,8 +292,8 @@ func (o *Options) validate(errorf func(string, ...any)) {
 // warnOfUnexpandedCluster logs a name such as app.$(NAMESPACE). It is no error, since a cluster may already run under it.
 func (o *Options) warnOfUnexpandedCluster() {
 	if typed.HasUnexpandedVariable(o.Cluster) {
-		o.Logger.Warn("Options.Cluster contains a variable that was not expanded, so other clusters may have the same name. "+
-			"Processes with different cluster names reject each other, so a rolling update cannot correct the name", "cluster", o.Cluster)
+		o.Logger.Warn(fmt.Sprintf("Options.Cluster contains a variable that was not expanded: %q. Other clusters may have the same name. "+
+			"Processes with different cluster names reject each other, so a rolling update cannot correct the name", o.Cluster))
 	}
 }
 

@@ -107,9 +107,9 @@ func (env environment) options() (o quorumlock.Options, err error) {
 		Host: env.boundName("HOST"), Cluster: env.boundName("CLUSTER"),
 	}
 	if typed.HasUnexpandedVariable(o.Cluster) { // only a warning: a cluster may already run under this name
-		slog.Warn("quorumlock: QUORUMLOCK_CLUSTER contains a variable that was not expanded, so other clusters may have the same name. "+
+		slog.Warn(fmt.Sprintf("quorumlock: QUORUMLOCK_CLUSTER contains a variable that was not expanded: %.128q. Other clusters may have the same name. "+
 			"Kubernetes expands $(NAME) only if NAME comes earlier in env. Processes with different cluster names reject each other, "+
-			"so a rolling update cannot correct the name", "cluster", o.Cluster)
+			"so a rolling update cannot correct the name", o.Cluster))
 	}
 	if discover != "" {
 		err = env.setDiscover(&o, discover, address)
