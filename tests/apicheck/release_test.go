@@ -24,6 +24,7 @@ var releases = []string{
 	"cee3eef",
 	"0652077",
 	"6691710f",
+	"21f55865",
 }
 
 const (

@@ -19,6 +19,7 @@ import (
 func TestInstances(t *testing.T) {
 	t.Parallel()
 	t.Run("rolling update from 6691710f", func(t *testing.T) { testRollingUpdate(t, r6691710f) })
+	t.Run("rolling update from 21f55865", func(t *testing.T) { testRollingUpdate(t, r21f55865) })
 	t.Run("founded by 6691710f", func(t *testing.T) { testMixedFounding(t, r6691710f, current) })
 	t.Run("founded by current", func(t *testing.T) { testMixedFounding(t, current, r6691710f) })
 }
@@ -76,24 +77,28 @@ func (c cluster) awaitVoters(t *testing.T) (id string) {
 
 // testRollingUpdate replaces instances as a Deployment does, while all of them lock: a successor starts at a new
 // address, and once it is ready, its predecessor shuts down and leaves the list. The first one is rolled back once.
+// After the update, all are rolled back. Each instance holds one lock from its start until it is replaced.
 func testRollingUpdate(t *testing.T, old *release) {
 	t.Parallel()
 	c := newInstances(t, protocol.Replica{Groups: 2, SnapshotEntries: snapshotEntries})
 	c.start(t, old)
 	id := c.awaitVoters(t)
 	load, contended := newCallers(t), []string{"a", "b", "fast/a"}
-	for _, r := range c {
+	holds := make(map[*replica]protocol.Hold)
+	startLocking := func(r *replica) {
+		holds[r] = r.acquire("held by " + r.Address)
 		load.start(r.process, contended...)
 	}
+	for _, r := range c {
+		startLocking(r)
+	}
 	replace := func(i int, version *release) {
-		holds := make(map[*replica]protocol.Hold)
-		for _, r := range slices.Concat(c[:i], c[i+1:]) {
-			holds[r] = r.acquire("held by " + r.Address)
-		}
 		successor := newReplica(t, c[i].Replica, c[i].ID+uint64(len(c)))
 		append(cluster{successor}, c...).list(t)
 		cluster{successor}.start(t, version)
-		load.start(successor.process, contended...)
+		startLocking(successor)
+		c[i].must("Release", holds[c[i]])
+		delete(holds, c[i])
 		c[i].shutdown()
 		c[i] = successor
 		c.list(t)
@@ -105,7 +110,6 @@ func testRollingUpdate(t *testing.T, old *release) {
 		for r, hold := range holds {
 			successor.requireSees(hold)
 			r.must("Validate", hold)
-			r.must("Release", hold)
 		}
 	}
 	replace(0, current)
@@ -115,6 +119,10 @@ func testRollingUpdate(t *testing.T, old *release) {
 	}
 	require.Equal(t, id, c.awaitVoters(t), "a new cluster was founded")
 	c.awaitMaxLevel()
+	for i := range c {
+		replace(i, old)
+	}
+	require.Equal(t, id, c.awaitVoters(t), "a new cluster was founded in the rollback")
 	load.audit()
 }
 

@@ -43,6 +43,14 @@ type Tick struct {
 	Tick int64
 }
 
+// A CronJob is a job for election.Cron.
+type CronJob struct {
+	Name        string
+	Times       []int64 // the whole schedule, in Unix milliseconds
+	AtLeastOnce bool
+	Fails       bool // the first run fails, and ends the call
+}
+
 // A Member is a replica as the cluster knows it.
 type Member struct {
 	ID      uint64

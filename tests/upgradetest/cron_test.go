@@ -1,0 +1,43 @@
+//go:build unix
+
+package upgradetest
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/tests/upgradetest/protocol"
+)
+
+func TestCronRecords(t *testing.T) {
+	t.Parallel()
+	t.Run("upgrade from 21f55865", func(t *testing.T) { testCronRecords(t, r21f55865, current) })
+	t.Run("rollback to 21f55865", func(t *testing.T) { testCronRecords(t, current, r21f55865) })
+}
+
+// testCronRecords lets one version record the runs of election.Cron, and the other version continue the jobs. Each job
+// has one planned time, which has passed. AtLeastOnce makes up such a run, so only the record can prevent a repetition.
+func testCronRecords(t *testing.T, writer, reader *release) {
+	t.Parallel()
+	c := newCluster(t, protocol.Replica{Groups: 2}, 1)
+	c.start(t, writer)
+	c.awaitMaxLevel()
+	planned := []int64{time.Now().Add(-time.Minute).UnixMilli()}
+	runsOf := func(job protocol.CronJob) []int64 {
+		job.Times = planned
+		return ask[[]int64](c[0].process, "Cron", job)
+	}
+	require.Equal(t, planned, runsOf(protocol.CronJob{Name: "succeeded", AtLeastOnce: true}))
+	require.Equal(t, planned, runsOf(protocol.CronJob{Name: "failed", AtLeastOnce: true, Fails: true}))
+
+	c[0].restart(t, reader)
+	require.Empty(t, runsOf(protocol.CronJob{Name: "succeeded", AtLeastOnce: true}), "a successful run was repeated")
+	require.Empty(t, runsOf(protocol.CronJob{Name: "failed"}), "a claimed run was repeated without AtLeastOnce")
+	require.Equal(t, planned, runsOf(protocol.CronJob{Name: "failed", AtLeastOnce: true}), "a failed run must be retried")
+
+	log := string(c[0].child.ReadLog())
+	require.NotContains(t, log, "schedule has changed", "the recorded schedule was not recognized")
+	require.NotContains(t, log, "run failed", "a recorded outcome was not found")
+}
