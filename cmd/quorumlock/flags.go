@@ -58,7 +58,8 @@ func (p *flagParser) set(f *flag.Flag, s string) error {
 	}
 	// Repeating a flag is only a warning, because scripts and aliases rely on overriding flags.
 	if _, isList := f.Value.(*stringList); p.given[f.Name] && !isList && f.Value.String() != before {
-		fmt.Fprintf(p.warnings, "warning: -%s takes one value: %q replaces %q\n", f.Name, f.Value, before)
+		warning := fmt.Sprintf("warning: -%s takes one value: %q replaces %q", f.Name, f.Value, before)
+		fmt.Fprintln(p.warnings, hideKeys(warning, s, before))
 	}
 	p.given[f.Name] = true
 	return nil

@@ -134,7 +134,7 @@ func dispatch(ctx context.Context, args []string, out, errs io.Writer) int {
 	}
 	args, err := moveCommand(args)
 	if err != nil {
-		fmt.Fprintf(errs, "quorumlock: %s: %s\n", errUsage, api.Printable(err.Error()))
+		fmt.Fprintf(errs, "quorumlock: %s: %s\n", errUsage, api.Printable(hideKeys(err.Error(), args...)))
 		return exitUsage
 	}
 	switch args[0] {
@@ -152,11 +152,11 @@ func dispatch(ctx context.Context, args []string, out, errs io.Writer) int {
 	}
 	at := findCommand(args[0])
 	if strings.HasPrefix(args[0], "-") {
-		fmt.Fprintf(errs, "quorumlock: the command must come before %q; see quorumlock help\n", args[0])
+		fmt.Fprintf(errs, "quorumlock: the command must come before %s; see quorumlock help\n", hideKeys(fmt.Sprintf("%q", args[0]), args[0]))
 		return exitUsage
 	}
 	if at < 0 {
-		fmt.Fprintf(errs, "quorumlock: unknown command %q; see quorumlock help\n", args[0])
+		fmt.Fprintf(errs, "quorumlock: unknown command %s; see quorumlock help\n", hideKeys(fmt.Sprintf("%q", args[0]), args[0]))
 		return exitUsage
 	}
 	return runCommand(ctx, commands[at], args[1:], out, errs)
@@ -171,13 +171,13 @@ func newTool(c command, out, errs io.Writer) (*tool, func(context.Context, []str
 // runCommand parses the flags of c, runs it, prints any error, and returns the exit code.
 func runCommand(ctx context.Context, c command, args []string, out, errs io.Writer) int {
 	t, do := newTool(c, out, errs)
-	args, err := t.parseArgs(args)
+	positional, err := t.parseArgs(args)
 	if errors.Is(err, flag.ErrHelp) {
 		t.printHelp(c)
 		return 0
 	}
 	if err == nil {
-		err = do(ctx, args)
+		err = do(ctx, positional)
 	}
 	if t.dashboardAPI.stale.Load() {
 		fmt.Fprintln(errs, staleWarning)
@@ -194,7 +194,7 @@ func runCommand(ctx context.Context, c command, args []string, out, errs io.Writ
 		if code == exitFailed {
 			code = exitUsage
 		}
-		fmt.Fprintf(errs, "quorumlock %s: %s; see quorumlock help %[1]s\n", c.name, api.Printable(err.Error()))
+		fmt.Fprintf(errs, "quorumlock %s: %s; see quorumlock help %[1]s\n", c.name, api.Printable(hideKeys(err.Error(), args...)))
 	case err != nil:
 		fmt.Fprintf(errs, "quorumlock: %s\n", api.Printable(strings.TrimPrefix(err.Error(), "quorumlock: ")))
 	}

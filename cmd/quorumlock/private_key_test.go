@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/base64"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -27,5 +28,26 @@ func TestPrivateKeyInATLSFlagIsNotShown(t *testing.T) {
 			require.ErrorContains(t, err, flag+": must be the path of a PEM file")
 			require.NotContains(t, err.Error(), text[40:60])
 		}
+	}
+}
+
+func TestPrivateKeyInABadCommandLineIsNotShown(t *testing.T) {
+	ca, err := testca.New("test")
+	require.NoError(t, err)
+	_, pem, err := ca.Sign(testca.Hosts("localhost"))
+	require.NoError(t, err)
+	key := string(pem)
+	lines := strings.Split(key, "\n")[1:3]
+	for _, args := range [][]string{
+		{"status", "-key", key, "-key", "tls.key"},
+		{"status", "-cert", "-key", key},
+		{"status", "-key", lines[0], lines[1]},
+		{"-key", lines[0], lines[1], "status"},
+		{"-key=" + key},
+	} {
+		var output bytes.Buffer
+		require.NotZero(t, dispatch(t.Context(), args, &output, &output))
+		require.Contains(t, output.String(), "not shown")
+		require.NotContains(t, output.String(), lines[1])
 	}
 }
