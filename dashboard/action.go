@@ -7,7 +7,6 @@ import (
 	"crypto/subtle"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"mime"
 	"net/http"
@@ -145,11 +144,7 @@ func (h *handler) perform(ctx context.Context, a Action) error {
 	case Transfer:
 		return h.node.Admin().TransferLeadership(ctx, a.Replica, a.Groups...)
 	case ForgetJob:
-		err := h.node.Admin().ForgetJob(ctx, a.Name)
-		if errors.Is(err, quorumlock.ErrNotHeld) { // whose text speaks of a lock
-			return &httpError{statusOf(err), fmt.Sprintf("No job named %.256q is recorded. A job is recorded when its first run is claimed.", a.Name)}
-		}
-		return err
+		return h.node.Admin().ForgetJob(ctx, a.Name)
 	case AddReplica:
 		return h.node.Admin().AddReplica(ctx, a.Replica, a.Address)
 	case RemoveReplica:

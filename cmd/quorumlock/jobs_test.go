@@ -41,7 +41,7 @@ func TestAStuckJobIsForgotten(t *testing.T) {
 		require.True(t, won)
 		code, _, errs = tried(t, "jobs", "forget", "-url", s.URL, "none")
 		require.Equal(t, exitFailed, code)
-		require.Contains(t, errs, `No job named "none"`)
+		require.Contains(t, errs, `no job named "none"`)
 		code, _, errs = tried(t, "jobs", "forget", "-url", s.URL)
 		require.Equal(t, exitUsage, code, errs)
 	})

@@ -30,7 +30,7 @@ func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) hea
 		s.CertificateStart, s.Certificate = c.Validity()
 	}
 	hostsVoter := own.Err == nil && own.Voters[own.ReplicaID] != ""
-	hostsReplica := hostsVoter || own.Err == nil && caughtUp // a replica that is still joining would report an empty state
+	hostsReplica := hostsVoter || (own.Err == nil && caughtUp) // a replica that is still joining would report an empty state
 	// Only a voter's health counts. An instance locks through the voters, whatever the state of its non-voting replica.
 	if led := in.observed.summary; hostsVoter {
 		s.Client = false

@@ -132,12 +132,24 @@ func (n *Node) JobRegisters(ctx context.Context, prefix string) (registers []loc
 	return registers, false, err
 }
 
+// An unknownJobError matches ErrNotHeld, whose own text speaks of a lock.
+type unknownJobError string
+
+func (job unknownJobError) Error() string {
+	return fmt.Sprintf("quorumlock: no job named %q is recorded. A job is recorded when its first run is claimed", string(job))
+}
+
+func (unknownJobError) Unwrap() error { return errs.ErrNotHeld }
+
 // ForgetJob deletes the register of a job, and then the marks of election.Cron.
 func (n *Node) ForgetJob(ctx context.Context, job string) error {
 	forget := func(name string) error {
 		return n.manager.GroupOf(name).Call(ctx, name, wire.Command{Op: wire.ForgetJob, Name: name, Extras: &wire.Extras{}})
 	}
 	result := forget(job)
+	if errors.Is(result, errs.ErrNotHeld) {
+		result = unknownJobError(job)
+	}
 	if result != nil && !errors.Is(result, errs.ErrNotHeld) || len(job) > cron.MaxName {
 		return result
 	}
