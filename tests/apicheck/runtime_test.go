@@ -88,8 +88,10 @@ func build(t *testing.T, tree string) programs {
 	source, err := filepath.Abs("testdata/server")
 	require.NoError(t, err)
 	files := []string{filepath.Join(source, "main.go")}
-	if _, err := os.Stat(filepath.Join(tree, "remote")); err == nil {
-		files = append(files, filepath.Join(source, "remote.go"))
+	for _, optional := range []struct{ file, needs string }{{"remote.go", "remote"}, {"cron.go", "election/cron.go"}} {
+		if _, err := os.Stat(filepath.Join(tree, optional.needs)); err == nil {
+			files = append(files, filepath.Join(source, optional.file))
+		}
 	}
 	for executable, sources := range map[string][]string{p.tool: {"./cmd/quorumlock"}, p.server: files} {
 		require.NoError(t, gobuild.Program{Dir: tree, Env: []string{"GOWORK="}, Args: sources}.Build(executable))

@@ -24,6 +24,9 @@ import (
 // remoteHandler is set by remote.go, for releases that have package remote.
 var remoteHandler func(*quorumlock.Node) http.Handler
 
+// startJobs runs a scheduled job and an election. It is set by cron.go, for releases that have election.Cron.
+var startJobs = func(*quorumlock.Node) (stop func()) { return func() {} }
+
 func main() {
 	o := quorumlock.Options{
 		ReplicaID: 1, Zone: "a", ElectionTimeout: 300 * time.Millisecond, SessionTTL: 5 * time.Minute,
@@ -52,6 +55,13 @@ func main() {
 		go func() { collector.Describe(descriptors); close(descriptors) }()
 		for d := range descriptors {
 			fmt.Fprintln(w, d)
+		}
+		// Jobs and elections choose their label only when they are collected.
+		defer startJobs(node)()
+		collected := make(chan prometheus.Metric)
+		go func() { collector.Collect(collected); close(collected) }()
+		for m := range collected {
+			fmt.Fprintln(w, m.Desc())
 		}
 	})
 	fmt.Println(httptest.NewServer(mux).URL)
