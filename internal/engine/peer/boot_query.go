@@ -29,6 +29,7 @@ var errBootQueryAnswered = errors.New("peer: boot query answered")
 // connection, or respond without a boot history.
 func (t *Transport) checkNoDuplicateProcess(h *hello) error {
 	addr := t.cfg.Store.previousBootAddress(h)
+	h.queriedAddress = &addr
 	if addr == "" || t.injectedDialError(h.Replica) != nil {
 		return nil
 	}
@@ -57,6 +58,19 @@ func (t *Transport) checkNoDuplicateProcess(h *hello) error {
 func (s *Store) previousBootAddress(h *hello) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.previousBootAddressLocked(h)
+}
+
+// errQueryAgain means that another boot of the sender was recorded after checkNoDuplicateProcess, which must be repeated.
+var errQueryAgain = errors.New("peer: another boot of the replica was recorded during its handshake")
+
+// isQueryOutdatedLocked reports whether an earlier boot may run at an address that checkNoDuplicateProcess did not know.
+func (s *Store) isQueryOutdatedLocked(h *hello) bool {
+	addr := s.previousBootAddressLocked(h)
+	return h.queriedAddress != nil && addr != "" && addr != *h.queriedAddress
+}
+
+func (s *Store) previousBootAddressLocked(h *hello) string {
 	r := s.records[h.Replica]
 	if r.diskID != h.DiskID || r.boot() == h.boot() {
 		return ""

@@ -112,10 +112,15 @@ func (t *Transport) checkHello(ctx context.Context, conn net.Conn, payload []byt
 		return h, rejection
 	}
 	// A second process may be running on a copy of the sender's data directory.
-	if rejection := t.checkNoDuplicateProcess(&h); rejection != nil {
-		return h, rejection
+	for {
+		if rejection := t.checkNoDuplicateProcess(&h); rejection != nil {
+			return h, rejection
+		}
+		err := t.admit(ctx, &h, outbound)
+		if !errors.Is(err, errQueryAgain) || ctx.Err() != nil {
+			return h, err
+		}
 	}
-	return h, t.admit(ctx, &h, outbound)
 }
 
 // admit records a hello and its gossip about other replicas, unless the peer store rejects it. outbound is as in
@@ -128,7 +133,7 @@ func (t *Transport) admit(ctx context.Context, h *hello, outbound *Conn) error {
 	}
 	if err != nil {
 		// The peer cannot fix a failure of the local disk. A disk that only stalls has a warning of its own.
-		diskFailed := !errors.As(err, new(*Rejection)) && !errors.Is(err, writelock.ErrBusy)
+		diskFailed := !errors.As(err, new(*Rejection)) && !errors.Is(err, writelock.ErrBusy) && !errors.Is(err, errQueryAgain)
 		if diskFailed && t.failures.shouldLog(fmt.Sprint("record of ", h.Replica)) {
 			t.cfg.Logger.Warn("handshake failed: the record of the peer cannot be written", "peer", h.Replica, "err", err)
 		}

@@ -80,6 +80,9 @@ type hello struct {
 	// The receiver sets these fields in Transport.classifySender.
 	clusterRelation clusterRelation // which cluster the sender is in: the receiver's, another, or undetermined
 	trustedAsMember bool            // a rejection by the sender may shut this replica down
+
+	// queriedAddress is where Transport.checkNoDuplicateProcess has looked for another process. It is nil before that check.
+	queriedAddress *string
 }
 
 // A peerDisk holds the disk ID and the latest boot that the sender knows for a replica.

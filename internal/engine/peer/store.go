@@ -281,8 +281,8 @@ func (s *Store) updateLocked(save saveFunc, change func(records map[uint64]peerS
 //     must disconnect each of them, and then dial it once to tell it why. The map holds the addresses to dial.
 //   - conflicts: the unbound IDs for which the sender has recorded a different disk.
 //
-// The error is a *Rejection if the sender must be rejected. Any other error means that the store could not be written.
-// ctx limits the wait for earlier writes.
+// The error is a *Rejection if the sender must be rejected. Any other error but errQueryAgain means that the store could
+// not be written. ctx limits the wait for earlier writes.
 func (s *Store) admit(ctx context.Context, self uint64, h *hello) (disconnect []uint64, superseded map[uint64]string, conflicts []diskConflict, err error) {
 	err = s.transact(ctx, func(save saveFunc) (err error) {
 		disconnect, superseded, conflicts, err = s.admitLocked(save, self, h)
@@ -294,6 +294,9 @@ func (s *Store) admit(ctx context.Context, self uint64, h *hello) (disconnect []
 func (s *Store) admitLocked(save saveFunc, self uint64, h *hello) (disconnect []uint64, superseded map[uint64]string, conflicts []diskConflict, err error) {
 	if err := s.checkLocked(self, h); err != nil {
 		return nil, nil, nil, err
+	}
+	if s.isQueryOutdatedLocked(h) {
+		return nil, nil, nil, errQueryAgain
 	}
 	superseded, conflicts, err = s.mergeBindingsLocked(save, self, h)
 	if err != nil {

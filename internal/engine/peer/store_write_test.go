@@ -81,3 +81,16 @@ func TestHungWriteDelaysOnlyOtherWrites(t *testing.T) {
 		})
 	}
 }
+
+// The copy's hello is checked while the original's boot is not recorded yet, as during a slow write.
+func TestCopyIsCheckedAgainAfterTheOriginalIsRecorded(t *testing.T) {
+	p := setup{id: Identity{Replica: 2}, dial: patiently}.start(t)
+	original, copied := setup{id: born(11, 22)}.start(t), setup{id: born(11, 22, 100)}.start(t)
+	h := &hello{Identity: copied.cfg.Self}
+	require.NoError(t, p.checkNoDuplicateProcess(h))
+	_, err := original.dial(t, 2, p)
+	require.NoError(t, err)
+
+	require.ErrorIs(t, p.admit(t.Context(), h, nil /* outbound */), errQueryAgain)
+	require.ErrorContains(t, p.checkNoDuplicateProcess(h), "whose original runs too")
+}
