@@ -63,8 +63,8 @@ func (r *record) members() knownMembers {
 	return known
 }
 
-// loadKnownMembers reads the members that the former process at address has recorded. They can only prevent a bootstrap,
-// so they also count after a reboot, or if the directory is a copy.
+// loadKnownMembers reads the members that the former process at address has recorded. They can only prevent a bootstrap
+// or a resumption, so they also count after a reboot, or if the directory is a copy.
 func (in *Instance) loadKnownMembers(address string) {
 	r := in.formerRecord
 	if r == nil || r.Owner.Cluster != in.Cluster || r.Owner.Address != address {
@@ -89,10 +89,13 @@ func (in *Instance) loadKnownMembers(address string) {
 	}
 }
 
-// firstHand returns the sightings that this process has made itself. A resumption waits only for those: it continues the
-// cluster of the recorded members, so Raft keeps it safe beside them.
-func (all sightings) firstHand() sightings {
-	own := maps.Clone(all)
-	maps.DeleteFunc(own, func(_ memberKey, s *sighting) bool { return s.isFromRecord })
-	return own
+// possibleFoundersLocked returns the members that may have bootstrapped a cluster during a restart. With Join, those from
+// the record are left out: they bootstrap none, and an instance that misses its resumption would need an operator.
+func (in *Instance) possibleFoundersLocked() sightings {
+	if !in.cfg.Engine.Join {
+		return in.sightings
+	}
+	members := maps.Clone(in.sightings)
+	maps.DeleteFunc(members, func(_ memberKey, s *sighting) bool { return s.isFromRecord })
+	return members
 }

@@ -3,6 +3,7 @@
 package discovery
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -61,13 +62,18 @@ func TestRestartKeepsTheKnownMembers(t *testing.T) {
 	}
 }
 
-func TestRecordedMembersDelayNoResumption(t *testing.T) {
-	runInBubble(t, "a new member has left the list", func(t *testing.T, f *fixture) {
-		a := &restartable{f: f, dir: t.TempDir(), boot: "boot", leader: leaderReport(clusterOf(1, 1, 1, 3), 3), witness: f.open(2)}
-		a.start().follow(a.leader)
-		a.invite(1, a.leader)
-		require.True(t, a.record().restart(time.Second).resumes(1))
-	})
+// A cached list lacks a new member. Without Join, that member may have bootstrapped a cluster during the restart.
+func TestResumptionBesideAnUnlistedMember(t *testing.T) {
+	for _, join := range []bool{false, true} {
+		runInBubble(t, fmt.Sprint("Join=", join), func(t *testing.T, f *fixture) {
+			a := &restartable{f: f, dir: t.TempDir(), boot: "boot", leader: leaderReport(clusterOf(1, 1, 1, 3), 3), witness: f.open(2)}
+			a.start().follow(a.leader)
+			a.invite(1, a.leader)
+			a.record().restart(time.Second)
+			a.cfg.Engine.Join = join
+			require.Equal(t, join, a.resumes(1))
+		})
+	}
 }
 
 func TestGoldenKnownMembers(t *testing.T) {

@@ -110,7 +110,7 @@ func (in *Instance) hasWitnessLocked(p *resumption) bool {
 func (in *Instance) isGapShortLocked(p *resumption) bool {
 	l := &in.list
 	switch {
-	case in.gap(p.replicaRecord) >= in.shortGap(), in.omissionLocked(in.sightings.firstHand()) != "":
+	case in.gap(p.replicaRecord) >= in.shortGap(), in.omissionLocked(in.possibleFoundersLocked()) != "":
 		return false
 	case l.digest != p.List && !l.settled(settleFactor*in.unit()/2): // one answer may be a sample
 		return false
@@ -161,6 +161,6 @@ func (in *Instance) promiseLocked(c *contact) *promise {
 	wantsRestore := in.cfg.Engine.Restore != "" && !in.following.ran
 	return &promise{
 		Instance: c.promisedTo, Following: in.Uptime() - max(in.following.since, in.absentAt),
-		ListIsComplete: in.listProblemLocked() == "" && in.omissionLocked(in.sightings.firstHand()) == "" && !wantsRestore,
+		ListIsComplete: in.listProblemLocked() == "" && in.omissionLocked(in.possibleFoundersLocked()) == "" && !wantsRestore,
 	}
 }
