@@ -70,16 +70,13 @@ func (s sources) checkLoopback(ctx context.Context, host, name string, ips []net
 	if len(passedOver) == 0 || !allLoopback(ips) {
 		return ips, nil
 	}
-	late := s.serviceName(host)
-	if !slices.Contains(passedOver, late) {
-		domain := strings.TrimPrefix(name, dns.Fqdn(host))
-		if domain == "" || !s.mayHaveWildcard(ctx, domain) {
-			return ips, nil
-		}
-		late = passedOver[0]
+	hidesService := slices.Contains(passedOver, s.serviceName(host))
+	isInSearchDomain := name != dns.Fqdn(host)
+	if hidesService || (isInSearchDomain && s.mayBeWildcard(ctx, name)) {
+		return nil, fmt.Errorf("the search for %q has found only %q, which maps the name to loopback, %v. Each instance would find only itself there. "+
+			"Check the name, or wait for its DNS record. If you run only one instance, use localhost", host, name, ips)
 	}
-	return nil, fmt.Errorf("%q has no record yet, and a later domain maps the name to loopback, %v, where each instance would find only itself. "+
-		"For a single instance, use localhost or %q", late, ips, name)
+	return ips, nil
 }
 
 // serviceName returns the full name that host would have as a Service in this pod's namespace, or "" outside Kubernetes.
@@ -91,7 +88,9 @@ func (s sources) serviceName(host string) string {
 	return dns.Fqdn(service + "." + s.searchDomains[0])
 }
 
-func (s sources) mayHaveWildcard(ctx context.Context, domain string) bool {
+// mayBeWildcard reports whether a random name beside name has a record too.
+func (s sources) mayBeWildcard(ctx context.Context, name string) bool {
+	_, domain, _ := strings.Cut(name, ".")
 	_, err := s.lookupFullName(ctx, strings.ToLower(rand.Text())+"."+domain)
 	return !errors.Is(err, errNoRecords)
 }

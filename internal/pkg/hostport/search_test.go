@@ -32,6 +32,7 @@ func TestSearchDomains(t *testing.T) {
 		"loopback for the bare name":      {pod, "app", zone{"app.": "127.0.0.1"}, loopback},
 		"loopback for the namespace":      {pod, "app.ns", zone{"*.ns.": "127.0.0.1"}, loopback},
 		"a wildcard for loopback":         {laptop, "app", zone{"*.dev.test.": "127.0.0.1"}, loopback},
+		"a wildcard below a domain":       {pod, "app.web", zone{"*.web.dev.test.": "127.0.0.1"}, loopback},
 		"a wildcard for IPv6 loopback":    {laptop, "app", zone{"*.dev.test.": "::1"}, loopback},
 		"a developer's own record":        {laptop, "app", zone{"app.dev.test.": "127.0.0.1"}, "[127.0.0.1]"},
 		"a developer's first domain":      {laptop, "app", zone{"*.home.test.": "127.0.0.1"}, "[127.0.0.1]"},
