@@ -277,8 +277,8 @@ func (n *Node) Detach(ctx context.Context) error {
 //
 // Shutdown returns when ctx ends even if the disk hangs. The error then matches ctx's error, and the replica keeps
 // stopping in the background: its holds are lost, its calls return ErrClosed and its port is closed, but its directory
-// stays locked. Call Close to wait until it has stopped. If the disk is not known to hang, Shutdown waits up to one
-// more second after ctx has ended.
+// stays locked. Call Close to wait until it has stopped. With Discover, or if the disk is not known to hang, Shutdown
+// waits up to one more second after ctx has ended.
 func (n *Node) Shutdown(ctx context.Context) error {
 	if ctx == nil {
 		return check.NilError("ctx")

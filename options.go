@@ -293,7 +293,7 @@ func (o *Options) validate(errorf func(string, ...any)) {
 func (o *Options) warnOfUnexpandedCluster() {
 	if typed.HasUnexpandedVariable(o.Cluster) {
 		o.Logger.Warn(fmt.Sprintf("Options.Cluster contains a variable that was not expanded: %q. Other clusters may have the same name. "+
-			"Processes with different cluster names reject each other, so a rolling update cannot correct the name", o.Cluster))
+			"Processes with different cluster names reject each other, so stop all of them before you correct the name", o.Cluster))
 	}
 }
 

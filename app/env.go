@@ -107,9 +107,8 @@ func (env environment) options() (o quorumlock.Options, err error) {
 		Host: env.boundName("HOST"), Cluster: env.boundName("CLUSTER"),
 	}
 	if typed.HasUnexpandedVariable(o.Cluster) { // only a warning: a cluster may already run under this name
-		slog.Warn(fmt.Sprintf("quorumlock: QUORUMLOCK_CLUSTER contains a variable that was not expanded: %.128q. Other clusters may have the same name. "+
-			"Kubernetes expands $(NAME) only if NAME comes earlier in env. Processes with different cluster names reject each other, "+
-			"so a rolling update cannot correct the name", o.Cluster))
+		slog.Warn(fmt.Sprintf("quorumlock: QUORUMLOCK_CLUSTER contains a variable that was not expanded: %.128q. "+
+			"Kubernetes expands $(NAME) only if NAME comes earlier in env. Stop all processes before you correct the name", o.Cluster))
 	}
 	if discover != "" {
 		err = env.setDiscover(&o, discover, address)

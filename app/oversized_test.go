@@ -84,11 +84,12 @@ func callWithOversizedText(ctx context.Context, n *quorumlock.Node) map[string]e
 	job := func(context.Context, time.Time, fencing.Token) error { return nil }
 	lead := func(context.Context, *election.Term) error { return nil }
 	return map[string]error{
-		"Acquire":         errorOf(n.Acquire(ctx, oversized)),
-		"fast Acquire":    errorOf(n.Acquire(ctx, quorumlock.FastPrefix+oversized)),
-		"AcquireAll":      errorOf(n.AcquireAll(ctx, []string{oversized, quorumlock.FastPrefix + oversized})),
-		"Value":           errorOf(n.Acquire(ctx, "a", quorumlock.Value(oversized))),
-		"Owner":           errorOf(n.OpenSession(ctx, quorumlock.Owner(oversized))),
+		"Acquire":      errorOf(n.Acquire(ctx, oversized)),
+		"fast Acquire": errorOf(n.Acquire(ctx, quorumlock.FastPrefix+oversized)),
+		"AcquireAll":   errorOf(n.AcquireAll(ctx, []string{oversized, quorumlock.FastPrefix + oversized})),
+		"Value":        errorOf(n.Acquire(ctx, "a", quorumlock.Value(oversized))),
+		"Owner":        errorOf(n.OpenSession(ctx, quorumlock.Owner(oversized))),
+		//lint:ignore SA1019 programs of earlier releases call this
 		"Unlock":          panicOf(func() { n.Locker(oversized, nil).Unlock() }),
 		"Describe":        errorOf(n.Describe(ctx, oversized)),
 		"ClaimTick":       errorOf(n.ClaimTick(ctx, oversized, 1)),

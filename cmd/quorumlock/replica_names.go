@@ -46,11 +46,11 @@ func findReplica(c api.Cluster, name string) (id string, err error) {
 	case len(matches) == 0 && numberErr == nil: // the first release allowed IDs of any size
 		return name, nil
 	case len(matches) == 0:
-		return "", fmt.Errorf("no member has the id, name or address %q: quorumlock members lists them", truncate(name))
+		return "", fmt.Errorf("no member has the id, name or address %q: run \"quorumlock members\" to list them", truncate(name))
 	case len(matches) > 1:
 		return "", fmt.Errorf("%q is ambiguous: it names %s. Give the replica's id", truncate(name), truncate(strings.Join(descriptions, " and ")))
 	case matches[descriptions[0]] == 0:
-		return "", fmt.Errorf("instance %q hosts no replica: quorumlock members lists the instances that do", truncate(name))
+		return "", fmt.Errorf("instance %q hosts no replica: run \"quorumlock members\" to list the instances that do", truncate(name))
 	}
 	return strconv.FormatUint(matches[descriptions[0]], 10), nil
 }
