@@ -71,18 +71,20 @@ var tooLong = map[string]string{}
 // that run in the bubbles of testing/synctest, where no real time passes. To wait
 // for something is none: wait for the event.
 var maySleep = map[string]string{
-	"internal/testing/simlog/trouble.go":         "it runs in bubbles of testing/synctest",
-	"internal/testing/lab/slow_disk.go":          "the delay is the fault",
-	"internal/testing/simtest/simtest.go":        "it runs in bubbles of testing/synctest",
-	"internal/testing/testcluster/cluster.go":    "it lets simulated time pass",
-	"internal/testing/testcluster/node.go":       "it lets simulated time pass",
-	"internal/testing/testcluster/membership.go": "a caller that pauses before it tries again, as real ones do",
-	"internal/testing/testenv/replicas.go":       "it polls for a condition",
-	"internal/discovery/leader_test.go":          "it runs in bubbles of testing/synctest",
-	"remote/machine_test.go":                     "it runs in bubbles of testing/synctest",
-	"internal/testing/proctest/child_test.go":    "a process that works in small steps until it is stopped; nothing waits for it",
-	"internal/testing/testenv/testenv.go":        "load that leaves the processors to what it is a load on; nothing waits for it",
-	"internal/engine/replica/replica_test.go":    "a caller that pauses before it tries again, as real ones do",
+	"internal/testing/simlog/trouble.go":          "it runs in bubbles of testing/synctest",
+	"internal/testing/lab/slow_disk.go":           "the delay is the fault",
+	"internal/testing/simtest/simtest.go":         "it runs in bubbles of testing/synctest",
+	"internal/testing/testcluster/cluster.go":     "it lets simulated time pass",
+	"internal/testing/testcluster/node.go":        "it lets simulated time pass",
+	"internal/testing/testcluster/membership.go":  "a caller that pauses before it tries again, as real ones do",
+	"internal/testing/testenv/replicas.go":        "it polls for a condition",
+	"internal/discovery/leader_test.go":           "it runs in bubbles of testing/synctest",
+	"internal/discovery/judge_test.go":            "it runs in bubbles of testing/synctest",
+	"internal/discovery/recorded_members_test.go": "it runs in bubbles of testing/synctest",
+	"remote/machine_test.go":                      "it runs in bubbles of testing/synctest",
+	"internal/testing/proctest/child_test.go":     "a process that works in small steps until it is stopped; nothing waits for it",
+	"internal/testing/testenv/testenv.go":         "load that leaves the processors to what it is a load on; nothing waits for it",
+	"internal/engine/replica/replica_test.go":     "a caller that pauses before it tries again, as real ones do",
 }
 
 // A file is one Go file of the tree.
