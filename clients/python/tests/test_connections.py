@@ -1,5 +1,6 @@
 """HTTP, TLS, timeouts, dead connections and the descriptor limit."""
 
+import contextlib
 import json
 import socket
 import ssl
@@ -17,6 +18,18 @@ BODY = json.dumps(GRANT).encode()
 OK = b"HTTP/1.1 200 OK\r\n"
 SIZED = b"Content-Length: %d\r\n\r\n%s" % (len(BODY), BODY)
 CHUNKED = b"TRANSFER-ENCODING: chunked\r\n\r\n5;a=b\r\n%s\r\n%X\r\n%s\r\n0\r\nA: b\r\n\r\n" % (BODY[:5], len(BODY) - 5, BODY[5:])
+
+
+@contextlib.contextmanager
+def mock_lookups(of_port, **behavior):
+    """Mocks the lookups for one port only, because the clients of earlier tests may still be releasing their locks."""
+    lookup, real = mock.Mock(**behavior), socket.getaddrinfo
+
+    def dispatch(host, port, *args, **options):
+        return (lookup if port == of_port else real)(host, port, *args, **options)
+
+    with mock.patch("socket.getaddrinfo", dispatch):
+        yield lookup
 
 
 class ConnectionTest(ServiceTest):
@@ -110,7 +123,7 @@ class ConnectionTest(ServiceTest):
             found = [
                 (socket.AF_INET, socket.SOCK_STREAM, 0, "", address) for address in (refusing.getsockname(), self.server.server_address)
             ]
-            with mock.patch("socket.getaddrinfo", side_effect=[found, socket.gaierror(socket.EAI_AGAIN, "try again")]) as lookup:
+            with mock_lookups(self.server.server_port, side_effect=[found, socket.gaierror(socket.EAI_AGAIN, "try again")]) as lookup:
                 self.use(timeout=0)
                 self.suspend(30)
                 self.assertEqual(self.use(timeout=0).token, TOKEN)
@@ -130,7 +143,7 @@ class ConnectionTest(ServiceTest):
         self.addCleanup(other.shutdown)
         self.client = self.new_client()
         found = [(socket.AF_INET, socket.SOCK_STREAM, 0, "", server.server_address) for server in (other, self.server)]
-        with mock.patch("socket.getaddrinfo", return_value=found):
+        with mock_lookups(self.server.server_port, return_value=found):
             self.use(timeout=0)
         self.assertEqual(other.answer.call_count, 1)
 
@@ -145,7 +158,7 @@ class ConnectionTest(ServiceTest):
             return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", self.server.server_address)]
 
         self.script["Acquire"] = [HANG_UP, HANG_UP]
-        with mock.patch("socket.getaddrinfo", side_effect=look_up), Client("http://localhost/0") as client, client.lock("a"):
+        with mock_lookups(80, side_effect=look_up), Client("http://localhost/0") as client, client.lock("a"):
             self.assertFalse(ended.is_set())
 
     def test_connections_share_a_lookup_that_hangs(self) -> None:
@@ -154,13 +167,12 @@ class ConnectionTest(ServiceTest):
         hosts: list[str] = []
 
         def look_up(host: str, port: int, **_: object) -> object:
-            if port == 1:  # the clients of earlier tests may still be connecting
-                hosts.append(host)
-                over.wait(PATIENCE if len(hosts) > 1 else 0)
+            hosts.append(host)
+            over.wait(PATIENCE if len(hosts) > 1 else 0)
             return real("127.0.0.1", port, type=socket.SOCK_STREAM)
 
         addresses = Addresses("localhost", 1)
-        with mock.patch("socket.getaddrinfo", side_effect=look_up):
+        with mock_lookups(1, side_effect=look_up):
             for _ in range(4):
                 self.assertEqual(addresses.resolve(), [(socket.AF_INET, ("127.0.0.1", 1))])
         self.assertLessEqual(len(hosts), 2)
@@ -205,7 +217,7 @@ class ConnectionTest(ServiceTest):
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             error = ssl.SSLCertVerificationError(ssl.SSL_ERROR_SSL, "CERTIFICATE_VERIFY_FAILED")
             with (
-                mock.patch("socket.getaddrinfo", return_value=found),
+                mock_lookups(443, return_value=found),
                 mock.patch.object(context, "wrap_socket", side_effect=error),
                 Client("https://localhost", ssl_context=context) as client,
             ):
