@@ -18,10 +18,25 @@ func InspectBackup(r io.Reader) (BackupInfo, error) {
 	return backup.Inspect(r)
 }
 
-// A DirectoryInfo describes the directory of a replica.
+// A DirectoryInfo describes the directory of a replica. It has these fields:
+//
+//   - Path (string) is the directory.
+//   - Cluster (string) and Replica (uint64) are the name of the cluster and the ID of the replica.
+//   - Hostname (string) is the only host name under which the directory can be used.
+//   - Epoch (uint64) is the number of times that the replica was started.
+//   - Joined (bool) reports that the replica was added later, and is not an initial member.
+//   - InitialMembers and Peers (map[uint64]string) have the addresses of the initial members and the known peers, by
+//     ID.
+//   - Groups has a [GroupInfo] for each Raft group.
 type DirectoryInfo = datadir.DirectoryInfo
 
-// A GroupInfo describes the log of one Raft group in a directory.
+// A GroupInfo describes the log of one Raft group in a directory. SnapshotFile is a string, and the other fields have
+// the type uint64:
+//
+//   - First and Last are the indexes of the first and the last log entry, or 0 if the log is empty.
+//   - Committed is the stored commit index. Later entries may be committed too.
+//   - Term is the Raft term, and Vote is the candidate that this replica voted for in that term, or 0.
+//   - Snapshot is the index of the newest snapshot, or 0, and SnapshotFile is its file.
 type GroupInfo = datadir.GroupInfo
 
 // InspectDirectory describes the directory of a stopped replica. It verifies the files as [Open] would. It writes only

@@ -81,7 +81,9 @@ func LockDelay(d time.Duration) AcquireOption { return func(o *session.AcquireOp
 // lingering lock as held.
 //
 // Use Linger for names that are mostly acquired by the same process. It requires an exclusive lock on one name, without
-// MaxHold or MinHold, and d must be at least 50 ms. See docs/LOCKS.md#linger.
+// MaxHold or MinHold, and d must be at least 50 ms. See [the manual].
+//
+// [the manual]: https://github.com/quorumlock/quorumlock/blob/main/docs/LOCKS.md#linger
 func Linger(d time.Duration) AcquireOption { return func(o *session.AcquireOptions) { o.Linger = d } }
 
 // Value attaches a string to the hold and to the wait for it, which [Node.Describe] and [Node.Watch] show. The value is
@@ -113,8 +115,10 @@ func MaxWaits(waits int) SessionOption {
 // RemoteClient is an option for a session that holds locks on behalf of a client outside this process. That client
 // learns of a lost lock later than this process does. However the session ends, its holds with a [LockDelay] count as
 // lost rather than released, so the delay also applies after Session.Close and Node.Shutdown. It does not apply after
-// Hold.Release. See docs/design/clients.md.
+// Hold.Release. See [the design of clients].
 //
 // In a cluster with Options.Discover, the LockDelay of such a session is at most 10 s or five election timeouts,
 // whichever is longer, because a newly founded cluster may wait no longer. A longer one fails with ErrInvalid.
+//
+// [the design of clients]: https://github.com/quorumlock/quorumlock/blob/main/docs/design/clients.md
 func RemoteClient() SessionOption { return func(o *session.SessionOptions) { o.Remote = true } }

@@ -19,7 +19,9 @@ import (
 // shorter session TTLs than the default.
 //
 // Do not use Dev in production: each process would form its own cluster, with its own locks. The replica logs a warning
-// about this if Logger is set. docs/FIRST-HOUR.md shows how to run several instances.
+// about this if Logger is set. [The tutorial] shows how to run several instances.
+//
+// [The tutorial]: https://github.com/quorumlock/quorumlock/blob/main/docs/FIRST-HOUR.md
 func Dev() Options {
 	address, dir := "127.0.0.1:0", filepath.Join(os.TempDir(), "quorumlock-"+rand.Text())
 	if l, err := net.Listen("tcp", address); err == nil { // on failure, Open rejects port 0

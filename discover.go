@@ -8,21 +8,27 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// DNS returns a function for Options.Discover that looks up the host in address, such as "app-peers:7000", and returns
-// each of its IP addresses with the port. If the host has IPv4 addresses, it returns only those, since an instance must be
-// listed once.
+// DNS returns a function for Options.Discover that finds the instances in DNS. The address is a host name and a port,
+// such as "app-peers:7000". The function looks up the name, and returns each of its IP addresses with that port. If the
+// name has both IPv4 and IPv6 addresses, the function returns only the IPv4 addresses, so that no instance is listed
+// twice.
 //
-// The name must have a record for every instance, ready or not. In Kubernetes that is the name of a headless Service with
-// publishNotReadyAddresses: see docs/KUBERNETES.md.
+// The name must have a record for every instance, whether or not the instance is ready. In Kubernetes, use a headless
+// Service with publishNotReadyAddresses, as [the Kubernetes guide] shows. To run a single instance, use localhost or an
+// IP address.
 //
-// If the hosts file maps the name only to this machine, as it does a container's hostname, the function asks the name
-// server instead, and fails while that has no record. For a single instance, use localhost or an IP address.
+// The function ignores an entry in the hosts file that maps the name only to this machine, such as the entry for a
+// container's own hostname. With such an entry, each instance would see only itself and start its own cluster. The
+// function asks the name server instead, and returns an error until the name server has a record.
 //
-// If a query fails, the function returns an error, and does not try the next search domain. A name that ends in a dot
-// needs no search.
+// If a query times out or the name server fails, the function returns an error, and does not try the next search
+// domain. To skip the search domains, write the full name with a trailing dot, as in
+// "app-peers.prod.svc.cluster.local.:7000".
 //
 // If address is malformed, the function returns an error that matches [ErrOptions]. The node then stops, and its calls
 // return that error.
+//
+// [the Kubernetes guide]: https://github.com/quorumlock/quorumlock/blob/main/docs/KUBERNETES.md
 func DNS(address string) func(context.Context) ([]string, error) {
 	return func(ctx context.Context) ([]string, error) {
 		if err := hostport.CheckResolvable("DNS", address); err != nil {

@@ -1,21 +1,37 @@
-// Package quorumlock provides distributed locks with no server to run. The instances of an application link the
-// library, and a Raft group inside their processes decides who holds each lock. Up to five vote, and any two of the five
-// may fail.
+// Package quorumlock provides distributed locks with no server to run. Each instance of your application, such as a
+// pod, links the library. The instances form a Raft cluster inside their own processes, and that cluster decides who
+// holds each lock.
 //
 // # Opening a node
 //
-// Any number of identical instances call [Open] with a DNS name that resolves to all of them. They need no volumes:
+// To try the library in a single process, pass the result of [Dev] to [Open]:
 //
-//	node, err := quorumlock.Open(quorumlock.Options{Discover: quorumlock.DNS("app-peers:7000")})
+//	node, err := quorumlock.Open(quorumlock.Dev())
+//
+// In production, every instance calls Open with a DNS name that resolves to all the instances. They need no persistent
+// volumes. Give each deployment its own cluster name from the start, because changing the name takes an outage:
+//
+//	node, err := quorumlock.Open(quorumlock.Options{
+//		Discover: quorumlock.DNS("app-peers:7000"),
+//		Cluster:  "billing-prod",
+//		Logger:   slog.Default(),
+//	})
 //	if err != nil {
 //		return err
 //	}
 //	defer node.Shutdown(context.Background()) // releases all locks
 //
-// The instances choose their voters, and found a new cluster if most of those are lost. See docs/DISCOVERY.md.
+// Call [Node.Shutdown] before the process exits. A deferred call does not run on SIGTERM unless the program handles
+// that signal, for example with [os/signal.NotifyContext].
 //
-// Alternatively, five replicas each have a stable address, a persistent directory and the same list of peers. Their first
-// start needs all five, and later starts need a quorum (a majority):
+// The instances choose one, three or five voters among themselves. Locking works while a quorum, which is a majority of
+// the voters, is up. Run at least three instances, because with two only one of them votes. Three voters survive the
+// loss of one voter, and five survive the loss of two. If the quorum is lost for good, all locks are lost, and the
+// instances bootstrap a new cluster. See [the discovery guide].
+//
+// On fixed machines with disks, you can use Options.Peers instead. Each process is then a replica, which keeps a copy
+// of the Raft log. Every replica needs a stable address, a persistent directory and the same list of peers. The first
+// start needs all replicas, and later starts need only a quorum:
 //
 //	node, err := quorumlock.Open(quorumlock.Options{
 //		Peers:   []string{"app-1:7000", "app-2:7000", "app-3:7000", "app-4:7000", "app-5:7000"},
@@ -23,16 +39,15 @@
 //		Dir:     "/var/lib/app/quorumlock",
 //	})
 //
-// A new cluster grants nothing for its first 10 s, or Options.SessionTTL if that is longer, in case an earlier cluster's
-// leases are still running. [Node.Ready] waits until the node can take locks. To try the library with a single replica,
-// pass the result of [Dev] to Open.
+// A new cluster grants no locks for its first 10 s, or for Options.SessionTTL if that is longer. That gives the holders
+// in an earlier cluster time to stop. [Node.Ready] waits until the node can take locks.
 //
 // # Taking a lock
 //
 // [Node.Do] waits for a lock, runs a function and releases the lock:
 //
 //	err := node.Do(ctx, "invoice/4711", func(ctx context.Context, token fencing.Token) error {
-//		return pay(ctx, token) // ctx ends if the lock is lost
+//		return pay(ctx, token) // ctx is canceled if the lock is lost
 //	})
 //
 // [Node.Acquire] returns a [Hold], which the caller must release. [Node.TryAcquire] does not wait for a held lock.
@@ -42,7 +57,7 @@
 //		return err
 //	}
 //	defer hold.Release(ctx)
-//	held, cancel := hold.Context(ctx) // ends if the lock is lost
+//	held, cancel := hold.Context(ctx) // canceled if the lock is lost
 //	defer cancel()
 //	return pay(held, hold.Token())
 //
@@ -56,9 +71,12 @@
 //
 // # Guarantees
 //
-// The README lists [the guarantees], and docs/REFERENCE.md their exceptions. With Options.Discover they rest on one
-// assumption: the list names every instance from before it starts until its process has ended, and no answer is over
-// 30 s old. Otherwise a partition can give a second cluster, with higher tokens.
+// A lock has at most one exclusive holder, and its fencing tokens only grow. The README lists all [the guarantees], and
+// the reference lists [their exceptions].
+//
+// With Options.Discover, the guarantees depend on DNS. It must list every instance from before the instance starts
+// until its process has exited, and a cached result must be at most 30 s old. Otherwise a network partition can cause a
+// split brain: a second cluster starts, and issues higher tokens than the first.
 //
 // # Fencing
 //
@@ -77,13 +95,14 @@
 // Package [github.com/quorumlock/quorumlock/election] runs a function in one process at a time. Every candidate calls:
 //
 //	err := election.Run(ctx, node, "exporter", func(ctx context.Context, term *election.Term) error {
-//		return export(ctx, term.Token()) // ctx ends before another process leads
+//		return export(ctx, term.Token()) // ctx is canceled before another process leads
 //	}, election.Retry(30*time.Second))
 //
 // # Jobs that run once
 //
-// A lock does not make a scheduled job run once: a short job releases the lock before a slower clock reaches the
-// planned time. Package election runs a job in one process for each planned time, and reports the runs that are missed:
+// A lock does not make a scheduled job run once: a short job can finish and release the lock before an instance with a
+// slower clock starts the same run. Package election runs a job in one process for each planned time, and reports the
+// runs that are missed:
 //
 //	err := election.Cron(ctx, node, "nightly report", election.Every(24*time.Hour), report)
 //
@@ -116,10 +135,10 @@
 //
 // # Contexts and errors
 //
-// A call whose ctx ends returns at once with an error that matches ctx's error, and leaves no hold or waiter behind.
-// The error also matches [ErrHeld] if the call was waiting in the queue, or [ErrNoQuorum] if the node has no contact
-// with a quorum or got no response for an election timeout. A context error is returned only if the caller's ctx has
-// ended. Match errors with [errors.Is]. [Retryable] reports whether a retry may succeed.
+// If ctx is canceled or its deadline passes, a call returns at once with an error that matches ctx's error, and leaves
+// no hold or waiter behind. The error also matches [ErrHeld] if the call was waiting in the queue, or [ErrNoQuorum] if
+// the node has no contact with a quorum or got no response for an election timeout. A context error is returned only if
+// the caller's ctx is done. Match errors with [errors.Is]. [Retryable] reports whether a retry may succeed.
 //
 // # Testing
 //
@@ -138,8 +157,11 @@
 //
 // With Options.Peers, a replica that has lost its disk rejoins under a new ID when it restarts, and its old ID is
 // removed. [Admin] changes the membership, writes backups and forces locks free. [Node.Status] and [Node.Stats] report
-// on one node, and package [github.com/quorumlock/quorumlock/metrics] exports them. docs/OPERATIONS.md has the
+// on one node, and package [github.com/quorumlock/quorumlock/metrics] exports them. [The operations guide] has the
 // procedures.
 //
 // [the guarantees]: https://github.com/quorumlock/quorumlock#guarantees
+// [the discovery guide]: https://github.com/quorumlock/quorumlock/blob/main/docs/DISCOVERY.md
+// [their exceptions]: https://github.com/quorumlock/quorumlock/blob/main/docs/REFERENCE.md#exceptions-to-the-guarantees
+// [The operations guide]: https://github.com/quorumlock/quorumlock/blob/main/docs/OPERATIONS.md
 package quorumlock

@@ -170,12 +170,14 @@ func Retryable(err error) bool { return errs.Retryable(err) }
 // An InvalidError describes an invalid argument or option. With errors.Is, it matches ErrInvalid and any *InvalidError
 // with the same What.
 //
-// See [locktype.InvalidError] for its fields.
+// What names the argument or option, Value is what the caller passed, and Rule is the requirement that the value
+// violates. [locktype.InvalidError] has the declaration.
 type InvalidError = locktype.InvalidError
 
 // A NoQuorumError lists the replicas that were unreachable when a quorum did not respond. It matches ErrNoQuorum.
 //
-// See [locktype.NoQuorumError] for its fields.
+// Its only field, Health, is the [Health] of the cluster as this node saw it. [locktype.NoQuorumError] has the
+// declaration.
 type NoQuorumError = locktype.NoQuorumError
 
 // A LostError reports which hold was lost, when and why. With errors.Is, it matches ErrLost and its cause, which is one
@@ -188,32 +190,40 @@ type NoQuorumError = locktype.NoQuorumError
 //   - ErrSessionClosed, ErrMaxHold or ErrRevoked.
 //   - ErrClosed if the node was closed, or else the error that stopped the node, such as ErrRemoved.
 //
-// See [locktype.LostError] for its fields.
+// Name and Token identify the hold. Cause is the reason, and At is when this process noticed the loss.
+// [locktype.LostError] has the declaration.
 type LostError = locktype.LostError
 
 // A RevokedError reports which operator forced a hold or a session to end, and why. It matches ErrRevoked.
 //
-// See [locktype.RevokedError] for its fields.
+// It embeds an [Audit], in which By names the operator and Reason says why. [locktype.RevokedError] has the
+// declaration.
 type RevokedError = locktype.RevokedError
 
 // A HeldError lists the holders of a lock that was not granted. With errors.Is, it matches ErrHeld, and also ctx's
 // error if ctx ended the wait.
 //
-// See [locktype.HeldError] for its fields.
+// Name is the lock, Holders are its holders, and Mode is how they hold it. Ahead is the number of waiters before this
+// call. Delayed reports that a [LockDelay] blocks the lock. A counted lock has Limit permits, of which Taken are in
+// use. [locktype.HeldError] has the declaration.
 type HeldError = locktype.HeldError
 
 // A ModeError reports the mode in which a name is in use. It matches ErrMode.
 //
-// See [locktype.ModeError] for its fields.
+// Name is the lock. Mode and Limit say how the lock is being used, and AskedMode and AskedLimit say what the caller
+// asked for. The limits apply only to counted locks. [locktype.ModeError] has the declaration.
 type ModeError = locktype.ModeError
 
 // A QuotaError reports which of Options.Quotas an acquire would exceed. It matches ErrQuota.
 //
-// See [locktype.QuotaError] for its fields.
+// Quota is the exceeded quota, and Bound says which of its bounds was exceeded. Names counts the call's names that the
+// quota applies to. RetryAfter is the time until the rate limit allows the call, or 0 if that is unknown.
+// [locktype.QuotaError] has the declaration.
 type QuotaError = locktype.QuotaError
 
 // A TickError reports a time that could not be claimed because a clock is wrong, either in this process or in the
 // process that claimed the last tick. It matches ErrTickAhead.
 //
-// See [locktype.TickError] for its fields.
+// Job is the job's name, Planned is the scheduled time of the run, and Now is this process's clock. Last is the last
+// claimed tick, if that tick is in the future. [locktype.TickError] has the declaration.
 type TickError = locktype.TickError

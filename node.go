@@ -275,10 +275,13 @@ func (n *Node) Detach(ctx context.Context) error {
 // An instance with Options.Discover then has its replica removed, if it hosts one, after another instance has caught up
 // to take its vote. All instances may shut down at once.
 //
-// Shutdown stops waiting, and returns no error, if too many replicas are down or have shut down to form a quorum, or if
-// no quorum has responded for the TTL, after which the locks are free anyway. All replicas can therefore be stopped at
-// the same time. Their locks are freed when they restart, or after the TTL at the latest. A client cannot distinguish
-// stopped replicas from a partition, so it waits for the TTL or for ctx.
+// Shutdown stops waiting once it finds that too many replicas are down or have shut down to form a quorum. It also
+// stops waiting if no quorum has responded for the TTL, after which the locks are free anyway. In both cases it returns
+// nil, provided that ctx gave it enough time to find out. If ctx is already canceled, or is canceled before then,
+// Shutdown can return an error that matches ctx's error instead.
+//
+// All replicas can be stopped at the same time. Their locks are freed when they restart, or after the TTL at the
+// latest. A client cannot distinguish stopped replicas from a partition, so it waits for the TTL or for ctx.
 //
 // Shutdown returns when ctx ends even if the disk hangs. The error then matches ctx's error, and the replica keeps
 // stopping in the background: its holds are lost, its calls return ErrClosed and its port is closed, but its directory

@@ -83,16 +83,22 @@ const FastPrefix = shard.FastPrefix
 type Options struct {
 	// Finding each other.
 
-	// Discover returns the addresses (host:port) of all instances of the application, this one included. See [DNS]. Any
-	// number of instances may run, and come and go. Up to five of them host a replica, which they choose and replace
-	// themselves. If most of those are lost at once, the instances found a new cluster, and all locks are lost. A new
-	// cluster grants nothing for SessionTTL, and at least 10 s.
+	// Discover returns the discovery list: the address (host:port) of every instance of the application, including this
+	// instance. Most programs use [DNS].
 	//
-	// The list must name every instance from before it starts until its process has ended. Otherwise two clusters can
-	// result. An answer may name instances that have ended, and may come from a cache that is up to 30 s old. Return an
-	// error rather than an older answer. Discover is called about every two seconds, one call at a time, and should
-	// return when its context ends. An error that matches ErrOptions, before the first answer, stops the node. See
-	// docs/DISCOVERY.md.
+	// Any number of instances may run, and they may come and go. They choose one, three or five voters among
+	// themselves, and replace a voter that fails. Run at least three instances, because with two only one of them
+	// votes. If a majority of the voters is lost for good, all locks are lost, and the instances bootstrap a new
+	// cluster. A new cluster waits for SessionTTL, and at least 10 s, before it grants a lock.
+	//
+	// The discovery list must include every instance, ready or not, from before it starts until its process has exited.
+	// Otherwise a second cluster can start, and a lock can have two holders. The list may still include instances that
+	// have exited, and may come from a cache that is up to 30 s old.
+	//
+	// If you write your own function, return an error rather than an older list, and return when the context is
+	// canceled. The function is called about every two seconds, one call at a time. If it returns an error that matches
+	// ErrOptions before it has returned its first list, the node stops. See
+	// https://github.com/quorumlock/quorumlock/blob/main/docs/DISCOVERY.md#the-discovery-list.
 	Discover func(context.Context) ([]string, error)
 
 	// Peers lists the addresses of all replicas, including this one. Every replica must have the same list, in any
@@ -106,12 +112,13 @@ type Options struct {
 	// A replica that starts with an empty directory while a quorum is running joins under a new ID, and replaces the
 	// replica that had its address. Without a quorum it waits, and Status reports why. With TLS, this needs
 	// certificates that identify replicas by host name or IP address, not by replica ID (see TLSFiles). See
-	// docs/OPERATIONS.md, "a lost disk".
+	// https://github.com/quorumlock/quorumlock/blob/main/docs/OPERATIONS.md#a-lost-disk.
 	Peers []string
 
 	// Address is the host:port at which the other replicas dial this one. The host is a name or an IP address of this
-	// machine. It may change at a restart: see docs/OPERATIONS.md, "move". With Discover, the default is the first
-	// listed address that is this machine's and is free, or that matches Listen.
+	// machine. It may change at a restart: see
+	// https://github.com/quorumlock/quorumlock/blob/main/docs/OPERATIONS.md#move. With Discover, the default is the
+	// first listed address that is this machine's and is free, or that matches Listen.
 	Address string
 
 	// Dir is the directory for the log and the snapshots. Only one process at a time may use it, always with the same
@@ -124,15 +131,19 @@ type Options struct {
 	// Listen is the host:port to bind, such as "0.0.0.0:7000" or ":7000" for all interfaces. Default: Address.
 	Listen string
 
-	// Join prevents this replica from ever bootstrapping a cluster. With Peers, that is its only effect: set it once
-	// the cluster exists, so that a wrong Dir or a missing volume cannot start a second cluster.
+	// Join prevents this process from ever bootstrapping a new cluster. Leave it unset for the first deployment, and
+	// set it once the cluster exists.
 	//
-	// With Discover, an instance with Join never founds a cluster, but takes part in the founding of an instance without
-	// it. Once all instances have it, no list can start a second cluster, and a lost majority needs an operator. See
-	// docs/DISCOVERY.md, "Join".
+	// With Discover, set Join if your platform can drop a running instance from the discovery list. Once all instances
+	// have Join, a wrong list cannot start a second cluster. In return, the instances no longer recover by themselves
+	// after a majority of the voters is lost. An operator must then start one instance without Join. That instance
+	// bootstraps a new cluster, and the other instances take part in it. See
+	// https://github.com/quorumlock/quorumlock/blob/main/docs/DISCOVERY.md#join.
 	//
-	// With neither, set Join instead of Members for the first start of a replica that was added to a running cluster.
-	// It may stay set afterwards, and may also be set on an initial member that restarts.
+	// With Peers, Join keeps a wrong Dir or a missing volume from starting a second cluster, and has no other effect.
+	//
+	// With manual membership, set Join instead of Members for the first start of a replica that was added to a running
+	// cluster. It may stay set afterwards, and may also be set on an initial member that restarts.
 	Join bool
 
 	// StaysListed declares that Discover keeps listing this instance's address while its process is down between two
@@ -141,9 +152,9 @@ type Options struct {
 	// continues as soon as a majority of the voters is back, even beside a pod that is dead or in a crash loop.
 	//
 	// Do not set it if a stopped process leaves the list, as with Docker Compose or Consul. Do not set it if a pod with
-	// hostNetwork leaves its directory to a later pod, or if Dir, TMPDIR or the user changes between restarts. Two clusters
-	// can result. The option needs Discover and Linux 5.14, and takes effect once the instance has been listed for 30 s.
-	// See docs/DISCOVERY.md, "Restarts".
+	// hostNetwork leaves its directory to a later pod, or if Dir, TMPDIR or the user changes between restarts. Two
+	// clusters can result. The option needs Discover and Linux 5.14, and takes effect once the instance has been listed
+	// for 30 s. See https://github.com/quorumlock/quorumlock/blob/main/docs/DISCOVERY.md#restarts.
 	StaysListed bool
 
 	// TLS enables mutual TLS on every connection between replicas. Set it on all replicas or on none: a replica with
@@ -158,8 +169,9 @@ type Options struct {
 	// Host is a label for the machine that Dir belongs to, and is unrelated to the host in Address. Set it in
 	// containers whose hostname changes at each start. A directory is bound to one such label, so that two machines
 	// cannot both use a copy of it or a shared disk. Host must therefore differ between replicas, and move with the
-	// directory. For a directory that was used without Host, see docs/OPERATIONS.md, "hostnames that change". At most
-	// 255 bytes of UTF-8. With Discover, it also names the instance for operators. Default: the hostname.
+	// directory. For a directory that was used without Host, see
+	// https://github.com/quorumlock/quorumlock/blob/main/docs/OPERATIONS.md#hostnames-that-change. At most 255 bytes of
+	// UTF-8. With Discover, it also names the instance for operators. Default: the hostname.
 	Host string
 
 	// Zone is this replica's failure domain, such as a data center. Admin.Members shows it, and Status warns if the
@@ -212,22 +224,27 @@ type Options struct {
 
 	// Groups is the number of Raft groups across which names are hashed, from 1 to MaxGroups. Each group has its own
 	// log and leader, and all groups share the same processes, port and directory. Groups must be the same on all
-	// replicas, and cannot change after the bootstrap. See docs/design/engine.md for the effects of more groups.
-	// Default: 1.
+	// replicas, and cannot change after the bootstrap. See
+	// https://github.com/quorumlock/quorumlock/blob/main/docs/design/engine.md for the effects of more groups. Default:
+	// 1.
 	Groups int
 
 	// Disaster recovery.
 
 	// Restore is the path of a backup (see Admin.Backup) from which to bootstrap a new cluster. Give each initial
-	// member the same file at its first start. The file may be deleted once Ready has returned.
+	// member the same file at its first start. With Peers or Members, the file may be deleted once Ready has returned.
 	//
 	// A restore preserves the record of which scheduled runs have been claimed (see Node.ClaimTick), and fencing tokens
 	// continue far above any token that was ever granted. If a lock's holder had a LockDelay or an unexpired MinHold,
 	// the lock stays unavailable for that long after the restore. Sessions, holds and waits are not restored, because
 	// their processes are gone. The cluster grants nothing, and Ready blocks, for the longest TTL of the backup's
 	// sessions, and at least for SessionTTL. Stop the old cluster first, and give the new one a different Cluster name:
-	// see docs/OPERATIONS.md. With Discover, the backup counts for a cluster that is founded before this instance has
-	// seen one run.
+	// see https://github.com/quorumlock/quorumlock/blob/main/docs/OPERATIONS.md#backup-and-restore.
+	//
+	// With Discover, the backup is used only if the instances bootstrap a new cluster. Once this process has been part
+	// of a cluster that grants locks, it ignores the backup, even if that cluster is lost later. So to restore a
+	// backup, stop all instances, and then start them with Restore. Every start reads the file, so unset Restore before
+	// you delete it.
 	Restore string
 
 	// Manual membership, as an alternative to Peers. None of these fields can be combined with Peers.
@@ -242,14 +259,14 @@ type Options struct {
 	// If a quorum of the initial members starts with empty directories, it bootstraps a cluster, unless a member of an
 	// existing cluster responds at one of these addresses. So once Ready has returned on all of them, either replace
 	// Members with Join or keep the map up to date. Members may be empty with Join, and at a restart. See
-	// docs/REFERENCE.md, "manual membership".
+	// https://github.com/quorumlock/quorumlock/blob/main/docs/REFERENCE.md#manual-membership.
 	Members map[uint64]string
 
 	// Contacts maps the IDs of other replicas to their current addresses. Use it when the stored addresses may be
 	// stale, such as when all addresses change at once. One reachable contact is enough, because it knows the other
 	// addresses. Contacts are only dialed, in addition to the known addresses, and do not affect membership. All
-	// replicas may therefore have the same map, at any start, with or without Members or Join. See docs/REFERENCE.md,
-	// "manual membership". Default: none.
+	// replicas may therefore have the same map, at any start, with or without Members or Join. Default: none. See
+	// https://github.com/quorumlock/quorumlock/blob/main/docs/REFERENCE.md#manual-membership.
 	Contacts map[uint64]string
 
 	// NonVoting prevents a joining replica from becoming a voter. It takes locks like any other replica, but does not

@@ -4,59 +4,97 @@ import "github.com/quorumlock/quorumlock/locktype"
 
 // A LockInfo describes one lock.
 //
-// See [locktype.LockInfo] for its fields.
+// Name is the lock's name, and Mode is how the lock is held. Holders are in grant order, and Waiters are in queue
+// order. A counted lock has Limit permits, of which Taken are in use. DelayedUntil is the end of a [LockDelay] that
+// blocks the lock. [locktype.LockInfo] has the declaration.
 type LockInfo = locktype.LockInfo
 
 // A Holder describes a holder of a lock. Its times are for display only: they come from the wall clocks of two
 // machines, and no decision depends on them. For a lingering lock (one that its process caches, see [Linger]), Token
 // and AcquiredAt refer to the first grant, and the current Hold may have a larger token.
 //
-// See [locktype.Holder] for its fields.
+// Its fields say who holds the lock, how, and for how long:
+//
+//   - Session and Hold identify the hold. Owner is the session's display name, and Replica identifies its process.
+//   - Mode is how the lock is held, Token is the fencing token, and Value is what the holder publishes.
+//   - Slots are the holder's permits of a counted lock. Names lists the locks that were acquired together.
+//   - AcquiredAt is the time of the grant. LeaseUntil is when the session may expire unless it is renewed.
+//   - MaxHold, MinHold, LockDelay and Lingers reflect the options of the acquire. HeldUntil is when MaxHold ends the
+//     hold.
+//   - Released reports that the holder has released the lock, but MinHold keeps it unavailable until KeptUntil.
+//
+// [locktype.Holder] has the declaration.
 type Holder = locktype.Holder
 
 // A Waiter describes an entry in the wait queue of a lock.
 //
-// See [locktype.Waiter] for its fields.
+// Session and Hold identify the request. Owner is the session's display name, and Replica identifies its process. Mode
+// and Permits say what the waiter asks for, and Names lists the locks that it requested together. Value is what the
+// waiter publishes, and Since is when the wait began. [locktype.Waiter] has the declaration.
 type Waiter = locktype.Waiter
 
 // A SessionInfo describes a session.
 //
-// See [locktype.SessionInfo] for its fields.
+// ID identifies the session, Owner is its display name, and Replica identifies its process. TTL is how long the session
+// lasts without a renewal. It began at OpenedAt, was last renewed at RenewedAt, and may expire at LeaseUntil. Holds and
+// Waits count the names that it holds and waits for. [locktype.SessionInfo] has the declaration.
 type SessionInfo = locktype.SessionInfo
 
 // A ClientInfo describes a client: a process that is not a replica and takes locks through one. See package remote.
 //
-// See [locktype.ClientInfo] for its fields.
+// ID is the client's number, and Owner is the display name of its first session. The client has been connected to
+// Replica since LinkedAt. Its last renewal was at RenewedAt, and it is removed after TTL without a renewal. Sessions,
+// Holds and Waits count its open sessions, the strict locks that it holds, and the names that it waits for.
+// [locktype.ClientInfo] has the declaration.
 type ClientInfo = locktype.ClientInfo
 
 // A SlotInfo describes a slot, which is a partition of the names of the fast tier (unreplicated locks, see
 // [FastPrefix]). The replica that owns a slot grants its locks.
 //
-// See [locktype.SlotInfo] for its fields.
+// Slot is the slot's index. Owner is the ID of the replica that owns the slot, or 0, and Since is when that replica
+// acquired it. Names, Holds and Waits are the counts that the owner reports. If the owner did not report, Err says why.
+// [locktype.SlotInfo] has the declaration.
 type SlotInfo = locktype.SlotInfo
 
 // A JobInfo describes a job and its last claimed tick (scheduled run).
 //
-// See [locktype.JobInfo] for its fields.
+// Name is the job's name, and Tick is the number of the run. Replica identifies the process that claimed the run, at
+// ClaimedAt. The method Ahead returns how far the tick is in the future. Four flags describe the run:
+//
+//   - Skipped: no process got the run, because it was planned before this cluster began.
+//   - Running: a run of election.Cron has no outcome yet.
+//   - Failed: a run of election.Cron has failed or lost its process, and has not succeeded since.
+//   - Restored: the tick comes from a backup or an earlier cluster.
+//
+// [locktype.JobInfo] has the declaration.
 type JobInfo = locktype.JobInfo
 
 // An Audit identifies the operator who acts on another process's locks, and the reason. Both fields are required, and
 // each must be 1 to MaxReasonLen bytes of UTF-8 without zero bytes. They are passed to the holder, and have no other
 // use.
 //
-// See [locktype.Audit] for its fields.
+// By names the operator, and Reason says why the operator acts. [locktype.Audit] has the declaration.
 type Audit = locktype.Audit
 
 // A YieldRequest asks a holder to release its lock. See [Admin.RequestYield].
 //
-// See [locktype.YieldRequest] for its fields.
+// It embeds an [Audit], in which By names the operator and Reason says why. [locktype.YieldRequest] has the
+// declaration.
 type YieldRequest = locktype.YieldRequest
 
 // An Event is one change reported by [Node.Watch], or a part of the initial snapshot. The receiver may retain and
 // modify it, except for the slice Event.Slots, which all watchers on a node share. That slice holds the indexes of a
 // semaphore's permits, and is unrelated to the slots of the fast tier.
 //
-// See [locktype.Event] for its fields.
+// Kind says what happened to the lock called Name. Session and Hold identify the hold or wait, Owner is the session's
+// display name, and Token is the fencing token. The other fields depend on the kind:
+//
+//   - EventSnapshot sets Locks.
+//   - EventGranted sets Mode, Slots, Value and Lingers, which mean the same as in a [Holder].
+//   - EventValue sets the new Value, and EventResized sets the new Limit.
+//   - EventLost sets Cause. So does EventLeft, unless the waiter canceled.
+//
+// [locktype.Event] has the declaration.
 type Event = locktype.Event
 
 // An EventKind is the kind of an Event.
@@ -85,17 +123,36 @@ const (
 
 // A Status is one node's local view of the cluster and of its own process. See [Node.Status].
 //
-// See [locktype.Status] for its fields.
+// Most programs need four fields. Ready reports whether the node can take locks, and Health says how close the cluster
+// is to losing its quorum. Warnings lists conditions that need attention. Err says why the node has stopped, or is nil.
+// The other fields give details:
+//
+//   - ReplicaID identifies this process, and Epoch increases each time its replica starts.
+//   - Client is true on a remote client, and on an instance that does not vote. Link is the replica that a client is
+//     connected to.
+//   - Sessions, Holds and Waits count this process's sessions, holds and pending acquires.
+//   - ClusterID identifies the cluster, Voters has the voters' addresses, and Groups describes each Raft group.
+//   - Unreachable lists recent connection failures, and MemberChanges lists recent membership changes.
+//   - Level is the cluster's feature level, and MaxLevel is the highest level that this version supports.
+//   - The TLS certificate is valid from CertificateStart until Certificate.
+//   - SchedulingDelay is how long a goroutine of this process waits for a processor.
+//
+// [locktype.Status] has the declaration.
 type Status = locktype.Status
 
 // A GroupStatus is a replica's local view of one Raft group.
 //
-// See [locktype.GroupStatus] for its fields.
+// Leader and Term identify the Raft leader, and Applied is the index of the last applied log entry. Locks counts the
+// names in use, Waiting counts the waiters, and Token is the last token granted. Grants and Queued count the requests
+// that were granted, and that had to wait, since this replica started. Snapshot is the index of the newest snapshot,
+// and SnapshotAt is when this process last wrote or loaded a snapshot. [locktype.GroupStatus] has the declaration.
 type GroupStatus = locktype.GroupStatus
 
 // A Health reports how close the cluster is to losing its quorum. A follower gets this information from the leader.
 //
-// See [locktype.Health] for its fields.
+// Level is the overall result, Summary explains it, and Since is when health dropped to that level. Voters counts all
+// voters, and Reachable counts the voters that respond. Spare is how many more voters can fail without losing the
+// quorum. Replicas describes each voter. [locktype.Health] has the declaration.
 type Health = locktype.Health
 
 // A HealthLevel summarizes cluster health, from ok to failed. Its string is used as a metric label.
@@ -113,13 +170,30 @@ const (
 
 // A ReplicaHealth reports whether a voter is participating in the cluster.
 //
-// See [locktype.ReplicaHealth] for its fields.
+// ID and Address identify the voter. Reachable reports whether it responds, and LastContact is when it last did. Err
+// says why connections to it fail, if that is known. [locktype.ReplicaHealth] has the declaration.
 type ReplicaHealth = locktype.ReplicaHealth
 
 // Stats holds a node's counters. Counting starts when [Node.Stats] is first called. The counters cover the lock
 // operations of the node's own process, unless a field says otherwise. All fields except the gauges only increase.
 //
-// See [locktype.Stats] for its fields.
+// Since is when counting started. The other fields fall into groups:
+//
+//   - Grants and Refusals count acquires by their outcome, and Lost counts lost holds. Busiest lists the most requested
+//     names.
+//   - Waits and Holds are histograms of how long acquires waited and how long locks were held, in microseconds.
+//   - Jobs and Elections describe this process's scheduled jobs and elections, by name.
+//   - LateRenewals counts renewals that were overdue, and Expiries counts the expired sessions of all processes.
+//   - LeaderChanges and MemberChanges count changes in the cluster. Foundings counts the clusters that this instance
+//     has helped to bootstrap, and Founded is when its current cluster began to grant locks.
+//   - Batches, Proposals, Applies and Syncs are histograms of the log's batch sizes and latencies.
+//   - Unsent, Waiting and UnderWay are gauges of pending work, and Quotas has the usage of each quota.
+//   - Regrants counts grants from the cache of [Linger], and Lingering is the number of cached locks.
+//   - FastGrants, FastLost and SlotsOwned describe the fast tier.
+//   - Links, LinksBroken, LinkReceived, LinkSent and PassedOn describe the connections of clients and their traffic.
+//     Hosted is the number of open lock-service sessions.
+//
+// [locktype.Stats] has the declaration.
 type Stats = locktype.Stats
 
 // A Refusal is the reason why an acquire was not granted. Its string is used as a label in metrics and traces.
@@ -156,22 +230,28 @@ const (
 // All counts are halved periodically (see Stats.Busiest). After the first 8,192 calls of each period, only a random one
 // in sixteen calls is counted, so the true count may then fall outside those bounds.
 //
-// See [locktype.NameCount] for its fields.
+// Name is the name of the lock. [locktype.NameCount] has the declaration.
 type NameCount = locktype.NameCount
 
 // JobStats describe a scheduled job.
 //
-// See [locktype.JobStats] for its fields.
+// LastSuccess is when the last successful run ended, in any process. Due is the next planned time after that run, so it
+// stays in the past while the job is overdue. LastDuration is the length of the last attempt in this process. Failures
+// and Skips count the failed attempts and missed runs that this process has seen. [locktype.JobStats] has the
+// declaration.
 type JobStats = locktype.JobStats
 
 // ElectionStats describe this process's part in an election.
 //
-// See [locktype.ElectionStats] for its fields.
+// Leading reports whether this process is the leader. Failures counts the terms that were lost, or that ended with an
+// error of the function or the health check. [locktype.ElectionStats] has the declaration.
 type ElectionStats = locktype.ElectionStats
 
 // A Histogram counts values in buckets whose bounds are powers of two.
 //
-// See [locktype.Histogram] for its fields.
+// Counts[i] is the number of values that are at most 1<<i and fit no earlier bucket. The last bucket also counts all
+// larger values. Sum is the sum of all values, and the method Count returns their number. [locktype.Histogram] has the
+// declaration.
 type Histogram = locktype.Histogram
 
 // A Quota limits the acquires of this process, so that a faulty caller cannot starve the rest of the cluster. An
@@ -183,7 +263,14 @@ type Histogram = locktype.Histogram
 // it is admitted group by group. When a later group is rejected, the earlier names are released but still count against
 // Rate. A bound of 0 means no bound, and a quota without any bound is an invalid option.
 //
-// See [locktype.Quota] for its fields.
+// Prefix selects the names that the quota applies to, and PerSession applies the quota to each session separately. The
+// other fields are the bounds:
+//
+//   - Rate limits the acquires per second, and Burst is how many are allowed at once after an idle period.
+//   - Holds limits the locks that are held or requested at once.
+//   - Waiters limits the acquires that wait at once.
+//
+// [locktype.Quota] has the declaration.
 type Quota = locktype.Quota
 
 // The bounds of a Quota, as reported by QuotaError.Bound.
@@ -195,17 +282,21 @@ const (
 
 // A QuotaUse reports the current usage of a quota.
 //
-// See [locktype.QuotaUse] for its fields.
+// Holds and Waiters are the amounts that count against the bounds of Quota now. Refusals counts the rejected acquires
+// for each bound. [locktype.QuotaUse] has the declaration.
 type QuotaUse = locktype.QuotaUse
 
 // A Member describes a replica of the cluster, as recorded in the log.
 //
-// See [locktype.Member] for its fields.
+// ID identifies the replica, Address is where the other replicas dial it, and Zone is its Options.Zone. Voting reports
+// that it is a voter now, and NonVoting that it is configured never to vote. MaxLevel is the highest feature level that
+// it supports. [locktype.Member] has the declaration.
 type Member = locktype.Member
 
 // A MemberChange is a membership change that a replica has observed.
 //
-// See [locktype.MemberChange] for its fields.
+// Replica and Address identify the member. Step says whether it was added, removed or made a voter, and At is when the
+// change was observed. [locktype.MemberChange] has the declaration.
 type MemberChange = locktype.MemberChange
 
 // A Step is a completed step in the replacement of a replica, either by [Admin.ReplaceReplica] or by healing (the
@@ -222,16 +313,20 @@ const (
 
 // A Replacement holds the arguments of [Admin.ReplaceReplica].
 //
-// See [locktype.Replacement] for its fields.
+// Dead is the ID of the member to replace. ID and Address belong to the new replica, whose ID must never have been
+// used. OnStep, if not nil, is called once for each [Step]. [locktype.Replacement] has the declaration.
 type Replacement = locktype.Replacement
 
 // A BackupInfo describes a backup.
 //
-// See [locktype.BackupInfo] for its fields.
+// Cluster is the cluster's name, and At is when the backup was written. Level is the feature level that a replica needs
+// to restore it. Sum is its SHA-256 in hex, and Groups describes each Raft group. [locktype.BackupInfo] has the
+// declaration.
 type BackupInfo = locktype.BackupInfo
 
 // A BackupGroup describes one Raft group in a backup. Of two backups of a cluster, the newer one has the higher term
 // or, if the terms are equal, the higher index.
 //
-// See [locktype.BackupGroup] for its fields.
+// Index and Term identify the last log entry in the backup, and Token is the last fencing token granted. Locks,
+// Sessions and Jobs count what the backup contains. [locktype.BackupGroup] has the declaration.
 type BackupGroup = locktype.BackupGroup

@@ -47,12 +47,14 @@ import (
 //
 // The replica's ID is then looked up in these lists by QUORUMLOCK_ADDRESS. After every replica has become ready at
 // least once, you may copy the initial members into the QUORUMLOCK_JOIN list as well. A replica in both lists joins
-// instead of bootstrapping. So none of them bootstraps a second cluster, even if it loses its directory: see
-// docs/REFERENCE.md, "manual membership".
+// instead of bootstrapping. So none of them bootstraps a second cluster, even if it loses its directory: see [manual
+// membership].
 //
 // For development, set only QUORUMLOCK_DEV=1 (or true, yes, on) to get [quorumlock.Dev]. That logs a warning, as does a
 // list that names only this replica, because each such process is a separate cluster with its own locks. Development
 // mode is therefore never the default: it is an error if no variable is set. Errors match quorumlock.ErrOptions.
+//
+// [manual membership]: https://github.com/quorumlock/quorumlock/blob/main/docs/REFERENCE.md#manual-membership
 func FromEnv(getenv func(string) string) (quorumlock.Options, error) {
 	warnUnknownVariables(os.Environ(), getenv)
 	env := environment(getenv)

@@ -47,7 +47,7 @@
 //
 // With Options.MaxHolds, a caller outside the process, such as "quorumlock run", can hold a lock for as long as its
 // request to the endpoint "hold" stays open. The same checks apply. Proxies must forward the request unbuffered and in
-// full duplex. Package api documents the protocol, and docs/design/clients.md explains why it is safe.
+// full duplex. Package api documents the protocol, and [the design of clients] explains why it is safe.
 //
 // # Cost
 //
@@ -68,4 +68,6 @@
 // names begin with "fast/"), and acquires of a lock that the process still had cached after releasing it
 // (quorumlock.Linger). The two percentiles are estimates from power-of-two buckets, within a factor of two. An interval
 // without grants is a gap. The node starts counting at the first call of Node.Stats, which New makes.
+//
+// [the design of clients]: https://github.com/quorumlock/quorumlock/blob/main/docs/design/clients.md
 package dashboard

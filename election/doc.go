@@ -17,7 +17,17 @@
 //
 // The leader holds a quorumlock lock, so a term has the guarantees of a hold. There is at most one leader. A term's
 // context is canceled, based on the local clock, before another replica can lead, and every later term has a larger
-// fencing token. A leader that stops hands over immediately. A leader that dies is replaced within the session's TTL.
+// fencing token.
+//
+// A leader that stops cleanly hands over immediately. A leader that dies is normally replaced within the session's TTL,
+// which is 10 s by default. These conditions apply:
+//
+//   - A quorum of the voters must survive. Without a quorum, no candidate takes over until the voters return or a new
+//     cluster starts.
+//   - With quorumlock.Options.Discover and two instances, only one instance votes. If its machine dies, the other
+//     instance has no quorum and cannot lead. So run at least three instances, on separate machines.
+//   - A new Raft leader restarts every lease. If the dead process was also the Raft leader, or the Raft leader changes
+//     during the wait, the failover can take longer than the TTL.
 //
 // # Limitations
 //

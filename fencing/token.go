@@ -12,11 +12,13 @@ import (
 // A new cluster's tokens start at the number of microseconds since 1970. They are therefore higher than any token that
 // a protected resource remembers from an earlier cluster, unless that cluster's tokens ran ahead of the clock. That can
 // happen with locks that are granted from memory at a high rate, without a Raft round trip: fast-tier locks and locks
-// cached with quorumlock.Linger. For details, see docs/design/tokens-and-backup.md. Tokens have 16 digits. They fit a
-// signed 64-bit column, and a float64 until the year 2255.
+// cached with quorumlock.Linger. For details, see [the design of tokens]. Tokens have 16 digits. They fit a signed
+// 64-bit column, and a float64 until the year 2255.
 //
 // In JSON a Token is nevertheless a string, as a precaution: the type allows numbers above 2^53, which many JSON
 // parsers round.
+//
+// [the design of tokens]: https://github.com/quorumlock/quorumlock/blob/main/docs/design/tokens-and-backup.md
 type Token uint64
 
 // ParseToken is the inverse of [Token.String]. It accepts only decimal digits with no sign, space or leading zero. For

@@ -3,7 +3,7 @@
 //	prometheus.MustRegister(metrics.New(node))
 //
 // It is a separate module, so that only programs that import it link Prometheus. The values come from quorumlock.Stats.
-// docs/MONITORING.md explains the main metrics, and grafana.json in this directory is a Grafana dashboard.
+// [The monitoring guide] explains the main metrics, and grafana.json in this directory is a Grafana dashboard.
 //
 // # Aggregation
 //
@@ -41,4 +41,6 @@
 // from "0" as in quorumlock.Status.Groups. With a single group the label is omitted, and a query "by (group)" works in
 // both cases. The gauges voters and voters_reachable describe the first group; the other groups differ only during a
 // membership change. All other metrics cover all groups of the process.
+//
+// [The monitoring guide]: https://github.com/quorumlock/quorumlock/blob/main/docs/MONITORING.md
 package metrics

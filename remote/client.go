@@ -29,7 +29,7 @@ type Options struct {
 	// are skipped as if they were down. By default the client stays with the first cluster that responds, and skips
 	// replicas of other clusters. It switches only if a recreated or restored cluster has replaced its own at the
 	// addresses in Replicas. If Cluster is empty, the replacement may have any name. See
-	// docs/CLIENTS.md#which-cluster-a-client-belongs-to.
+	// https://github.com/quorumlock/quorumlock/blob/main/docs/CLIENTS.md#which-cluster-a-client-belongs-to.
 	Cluster string
 	// TLS configures connections to https URLs. Connect does not modify it. Default: the system's root CAs and no
 	// client certificate.
@@ -37,7 +37,7 @@ type Options struct {
 	// Token returns the bearer token for the Authorization header; it is unrelated to fencing tokens. It is called for
 	// each new link, so the token can rotate, and may be called concurrently. It must return when ctx is done. Closing
 	// the client from within Token is safe. If it fails, the client retries. Token cannot be combined with credentials
-	// in Replicas. See docs/CLIENTS.md#passwords-and-tokens.
+	// in Replicas. See https://github.com/quorumlock/quorumlock/blob/main/docs/CLIENTS.md#passwords-and-tokens.
 	Token func(ctx context.Context) (string, error)
 
 	// IdentityFile makes the client resumable: if its process exits without Shutdown, the next process with the same
@@ -46,7 +46,7 @@ type Options struct {
 	//
 	// Connect creates the file if it does not exist, and records the cluster in a second file with the suffix
 	// ".cluster". Keep the file on a disk that outlives the process, and give each process its own. A trailing newline
-	// or CRLF is ignored. See docs/CLIENTS.md#resume-a-client.
+	// or CRLF is ignored. See https://github.com/quorumlock/quorumlock/blob/main/docs/CLIENTS.md#resume-a-client.
 	IdentityFile string
 	// Identity is an alternative to IdentityFile for applications that store the identity themselves. It must be at
 	// least 16 random bytes, and must be kept secret.

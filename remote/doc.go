@@ -14,7 +14,9 @@
 //	server := &http.Server{Addr: ":7100", Handler: remote.NewHandler(node, remote.HandlerOptions{}), Protocols: remote.Protocols()}
 //
 // A client has a link (a long-lived connection) to one replica at a time. If the link breaks, the client reconnects to
-// another replica and keeps its holds, its pending acquires and their queue positions. See docs/design/clients.md.
+// another replica and keeps its holds, its pending acquires and their queue positions. See [the design of clients].
 //
 // A restarted client process can also take over the holds of its predecessor: see Options.IdentityFile.
+//
+// [the design of clients]: https://github.com/quorumlock/quorumlock/blob/main/docs/design/clients.md
 package remote

@@ -38,7 +38,8 @@ type HandlerOptions struct {
 // An Access describes an operation that a client requests. It is the argument of HandlerOptions.Authorize.
 type Access struct {
 	// Client is the NAME in the URI quorumlock://CLUSTER/client/NAME of the client's certificate. It is empty if the
-	// server has not verified a certificate (see docs/OPERATIONS.md#tls), or if the certificate has no such URI.
+	// server has not verified a certificate, or if the certificate has no such URI. See
+	// https://github.com/quorumlock/quorumlock/blob/main/docs/OPERATIONS.md#tls.
 	Client string
 	Verb   Verb   // what the client wants to do
 	Name   string // the lock name, the prefix to list, or the job name

@@ -25,7 +25,7 @@ import (
 // A call fails over to another replica if its replica fails, stops responding or has no quorum, and later calls avoid
 // that replica until it recovers. Release and ClaimTick (which claims one run of a scheduled job) are not idempotent,
 // and are sent only once. A Watch continues with a KIND_MISSED message, which marks the gap, and a new snapshot of the
-// locks. See docs/design/clients.md.
+// locks. See [the design of clients].
 //
 // Replicas see the proxy's certificate, not the caller's. They receive the caller's headers, but credentials in a URL
 // replace the caller's Authorization header. NewProxy does not modify conf.
@@ -33,6 +33,8 @@ import (
 // Request bodies are bounded as in NewHandler.
 //
 // Invalid URLs return an error matching quorumlock.ErrOptions.
+//
+// [the design of clients]: https://github.com/quorumlock/quorumlock/blob/main/docs/design/clients.md
 func NewProxy(replicas []string, conf *tls.Config) (http.Handler, error) {
 	urls, err := parseReplicas(replicas, conf)
 	if err != nil {

@@ -1,5 +1,7 @@
 // Command quorumlock is a tool for operators. It shows a cluster through its dashboard (the replicas' HTTP handler),
-// inspects the directory of a stopped replica, and runs commands under a lock. docs/CLI.md is its manual.
+// inspects the directory of a stopped replica, and runs commands under a lock. See [its manual].
+//
+// [its manual]: https://github.com/quorumlock/quorumlock/blob/main/docs/CLI.md
 package main
 
 import (

@@ -1,7 +1,9 @@
-// Command kubernetes is an application with a singleton, a scheduled job, the dashboard, metrics and probes. It takes its
-// configuration from the environment, so one image serves both manifests beside it. In deployment.yaml, all pods are
-// identical. In quorumlock.yaml, five pods of a StatefulSet are replicas, and all others are clients that lock through
-// them. docs/KUBERNETES.md explains both.
+// Command kubernetes is an application with a singleton, a scheduled job, the dashboard, metrics and probes. It takes
+// its configuration from the environment, so one image serves both manifests beside it. In deployment.yaml, all pods
+// are identical. In quorumlock.yaml, five pods of a StatefulSet are replicas, and all others are clients that lock
+// through them. [The Kubernetes guide] explains both.
+//
+// [The Kubernetes guide]: https://github.com/quorumlock/quorumlock/blob/main/docs/KUBERNETES.md
 package main
 
 import (
