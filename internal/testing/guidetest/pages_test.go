@@ -19,6 +19,7 @@ var sources = map[string]string{
 	"docs/LOCKS.md":     "internal/testing/guidetest/locks_test.go",
 	"docs/ELECTIONS.md": "internal/testing/guidetest/elections_test.go",
 	"docs/LOCKTEST.md":  "internal/testing/guidetest/locktest_test.go",
+	"docs/SERVICE.md":   "examples/ownmain/main.go examples/ownmain/work.go",
 	"docs/FENCING.md":   "examples/recipes/fencing_test.go", // that module has a database driver
 	"docs/MIGRATING.md": "tests/manifesttest/lease/migration_test.go tests/dbtest/migration_test.go",
 
