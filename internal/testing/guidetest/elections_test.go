@@ -29,21 +29,21 @@ func singleton(ctx context.Context, node *quorumlock.Node, mux *http.ServeMux, e
 	mux.Handle("GET /live", app.Live(node, check))
 
 	err := election.Run(ctx, node, "exporter", func(ctx context.Context, term *election.Term) error {
-		return export(ctx, term.Token()) // until ctx ends, which is before anyone else leads
+		return export(ctx, term.Token()) // ctx is canceled before another instance takes over
 	}, election.Retry(30*time.Second), election.Logger(slog.Default()), watchdog)
 	return err
 }
 
 func every(ctx context.Context, node *quorumlock.Node, interval time.Duration, report func(context.Context, time.Time, fencing.Token) error) error {
 	err := election.Cron(ctx, node, "report", election.Every(interval), func(ctx context.Context, planned time.Time, token fencing.Token) error {
-		return report(ctx, planned, token) // ctx ends if the job's lock is lost, or the process stops
+		return report(ctx, planned, token) // ctx is canceled if the job's lock is lost, or the process stops
 	})
 	return err
 }
 
 func payouts(ctx context.Context, node *quorumlock.Node, schedule election.Schedule, firstPayout time.Time, pay func(ctx context.Context, key string) error) error {
 	err := election.Cron(ctx, node, "payout", schedule, func(ctx context.Context, planned time.Time, _ fencing.Token) error {
-		if planned.Before(firstPayout) {
+		if planned.Before(firstPayout) { // a new job begins with its previous planned time
 			return nil
 		}
 		return pay(ctx, fencing.IdempotencyKey("payout", planned.Format(time.RFC3339))) // the same key in each attempt
