@@ -10,7 +10,14 @@ import (
 )
 
 // The functions below contain the code of docs/LOCKS.md. They are compiled, but not run.
-var _ = []any{readers, slots, several, lingering, savesWork, watch, openWithQuotas}
+var _ = []any{takeLock, readers, slots, several, lingering, savesWork, watch, openWithQuotas}
+
+func takeLock(ctx context.Context, node *quorumlock.Node, pay func(context.Context, fencing.Token) error) error {
+	err := node.Do(ctx, "invoice/4711", func(ctx context.Context, token fencing.Token) error {
+		return pay(ctx, token) // ctx is canceled if the lock is lost
+	})
+	return err
+}
 
 func readers(ctx context.Context, node *quorumlock.Node) error {
 	reader, err := node.Acquire(ctx, "catalog", quorumlock.Shared()) // shared with other readers
@@ -24,7 +31,7 @@ func lingering(ctx context.Context, node *quorumlock.Node) error {
 	if err != nil {
 		return err
 	}
-	err = hold.Release(ctx) // at once: this process keeps the lock for up to 10 s
+	err = hold.Release(ctx) // returns at once, and this process keeps the lock for up to 10 s
 	return err
 }
 
@@ -39,16 +46,16 @@ func openWithQuotas() (*quorumlock.Node, error) {
 	node, err := quorumlock.Open(quorumlock.Options{
 		// ...
 		Quotas: []quorumlock.Quota{
-			{Rate: 5000, Burst: 10_000},                             // of this process
-			{PerSession: true, Holds: 10_000, Waiters: 100},         // of each session
-			{Prefix: "reports/", Rate: 50, Holds: 200, Waiters: 20}, // of these names
+			{Rate: 5000, Burst: 10_000},                             // for the whole process
+			{PerSession: true, Holds: 10_000, Waiters: 100},         // for each session
+			{Prefix: "reports/", Rate: 50, Holds: 200, Waiters: 20}, // for names with this prefix
 		},
 	})
 	return node, err
 }
 
 func slots(ctx context.Context, node *quorumlock.Node) error {
-	hold, err := node.Acquire(ctx, "workers", quorumlock.Limit(16)) // one of 16
+	hold, err := node.Acquire(ctx, "workers", quorumlock.Limit(16)) // up to 16 holders at a time
 	if err != nil {
 		return err
 	}
@@ -72,11 +79,11 @@ func several(ctx context.Context, node *quorumlock.Node) error {
 func watch(ctx context.Context, node *quorumlock.Node) error {
 	for e, err := range node.Watch(ctx, "jobs/") {
 		if err != nil {
-			return err // ctx ended, or the node closed
+			return err // ctx was canceled, or the node was closed
 		}
 		switch e.Kind {
 		case quorumlock.EventMissed: // discard your state: a new snapshot follows
-		case quorumlock.EventSnapshot: // the state of some locks, in e.Locks; EventSynced follows the last
+		case quorumlock.EventSnapshot: // e.Locks is one part of the snapshot; EventSynced follows the last part
 		case quorumlock.EventGranted, quorumlock.EventReleased, quorumlock.EventLost:
 			log.Println(e.Kind, e.Name, e.Owner, e.Token, e.Cause)
 		}
