@@ -34,7 +34,7 @@ func oneAtATime(node *quorumlock.Node, resource func(*http.Request) string, next
 			return
 		}
 		defer hold.Release(r.Context())
-		ctx, cancel := hold.Context(r.Context()) // ends if the lock is lost
+		ctx, cancel := hold.Context(r.Context()) // canceled if the lock is lost
 		defer cancel()
 		next.ServeHTTP(w, r.WithContext(httpfence.NewContext(ctx, hold.Name(), hold.Token())))
 	})
@@ -75,7 +75,7 @@ type invoiceWorker struct {
 func (w *invoiceWorker) Work(ctx context.Context, job *river.Job[invoiceArgs]) error {
 	hold, err := w.node.TryAcquire(ctx, "customer/"+job.Args.Customer)
 	if errors.Is(err, quorumlock.ErrHeld) {
-		return river.JobSnooze(5 * time.Second) // uses up no attempt, and blocks no worker
+		return river.JobSnooze(5 * time.Second) // does not count as an attempt, and frees the worker
 	}
 	if err != nil {
 		return err
@@ -124,7 +124,7 @@ func cached(ctx context.Context, node *quorumlock.Node, c cache, key string, bui
 	}
 	err := node.Do(ctx, "fast/cache/"+key, func(ctx context.Context, _ fencing.Token) (err error) {
 		if value, ok = c.Get(key); ok {
-			return nil // another caller was first
+			return nil // another caller built the entry while this caller waited
 		}
 		if value, err = build(ctx); err == nil {
 			c.Set(key, value)
@@ -143,13 +143,13 @@ func atMostTen(ctx context.Context, node *quorumlock.Node, call func(context.Con
 func unlessRunning(ctx context.Context, node *quorumlock.Node, job string, run func(context.Context) error) error {
 	hold, err := node.TryAcquire(ctx, "job/"+job, quorumlock.MinHold(time.Minute), quorumlock.MaxHold(time.Hour))
 	if errors.Is(err, quorumlock.ErrHeld) {
-		return nil // another replica runs it, or started it less than a minute ago
+		return nil // another process is running the job, or started it less than a minute ago
 	}
 	if err != nil {
 		return err
 	}
 	defer hold.Release(ctx)
-	held, cancel := hold.Context(ctx) // ends if the lock is lost, or before the hour is over
+	held, cancel := hold.Context(ctx) // canceled if the lock is lost, or before the hour is over
 	defer cancel()
 	return run(held)
 }
@@ -160,7 +160,7 @@ func machine(ctx context.Context, node *quorumlock.Node) (*quorumlock.Hold, erro
 
 func snowflake(machine *quorumlock.Hold, now time.Time, sequence int64) (int64, error) {
 	if err := machine.Err(); err != nil {
-		return 0, err // another process may have the number soon: acquire another one
+		return 0, err // another process may get this number soon, so acquire a new number
 	}
 	return now.UnixMilli()<<22 | int64(machine.Slots()[0])<<12 | sequence, nil
 }

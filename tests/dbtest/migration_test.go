@@ -21,7 +21,7 @@ func underBothLocks(ctx context.Context, node *quorumlock.Node, db *sql.DB, fenc
 			if err := fence.Admit(ctx, tx, name, token); err != nil { // first, so that IdleTimeout covers both locks
 				return err
 			}
-			if _, err := tx.ExecContext(ctx, "SELECT pg_advisory_xact_lock($1)", key); err != nil { // until rollout 3
+			if _, err := tx.ExecContext(ctx, "SELECT pg_advisory_xact_lock($1)", key); err != nil { // remove in rollout 3
 				return err
 			}
 			return write(ctx, tx)

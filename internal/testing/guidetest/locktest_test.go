@@ -66,7 +66,7 @@ func TestStoreRejectsAStaleHolder(t *testing.T) {
 		c.Partition([]uint64{1, 2}, []uint64{3, 4, 5})
 		next, err := c.Node(3).Acquire(ctx, "import") // waits for the lease to expire
 		require.NoError(t, err)
-		require.NoError(t, stale.Err()) // ErrLost, if its clock were running
+		require.NoError(t, stale.Err()) // this would be ErrLost if the clock were running
 
 		var store fencing.MemGuard // use your own store here
 		require.NoError(t, store.Admit(ctx, "import", next.Token()))

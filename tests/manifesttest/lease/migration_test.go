@@ -35,7 +35,7 @@ func underLease(ctx context.Context, config leaderelection.LeaderElectionConfig,
 	campaign, stop := context.WithCancel(context.Background()) // the Lease is renewed until work has returned
 	defer stop()
 	config.ReleaseOnCancel = false // a hanging release would delay OnStoppedLeading until after the Lease has expired
-	config.WatchDog = nil          // it would fail in a former leader
+	config.WatchDog = nil          // its health check would fail in a former leader
 	leading := make(chan struct{})
 	config.Callbacks.OnStartedLeading = func(context.Context) { close(leading) }
 	config.Callbacks.OnStoppedLeading = func() {
@@ -59,7 +59,7 @@ func runVersion(ctx context.Context, version int, config leaderelection.LeaderEl
 		return underLease(ctx, config, func() error { return export(ctx, nil) })
 	case 2:
 		return election.Run(ctx, node, "exporter", func(ctx context.Context, term *election.Term) error {
-			wait, cancel := context.WithTimeout(ctx, 2*config.LeaseDuration) // the next candidate may reach the API server
+			wait, cancel := context.WithTimeout(ctx, 2*config.LeaseDuration) // then let another pod try to reach the API server
 			defer cancel()
 			return underLease(wait, config, func() error { return export(ctx, term) })
 		}, election.Retry(config.LeaseDuration), election.PreferNewest(), election.Logger(slog.Default()))
