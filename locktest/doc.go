@@ -39,7 +39,7 @@
 //	hold, err := c.Node(1).Acquire(ctx, "import")
 //	...
 //	require.NoError(t, c.Crash(2, 3))
-//	require.NoError(t, c.Remove(ctx, 2, 3)) // no cluster is founded while they are listed
+//	require.NoError(t, c.Remove(ctx, 2, 3)) // no new cluster starts until they are removed
 //	<-hold.Done()
 //
 // Discovery is the production code. Its intervals follow the election timeout, so a cluster starts in about a second, and one

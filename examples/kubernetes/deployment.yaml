@@ -61,7 +61,7 @@ kind: Deployment
 metadata:
   name: app
 spec:
-  replicas: 5 # any number; three outlast the loss of a machine, and five that of two
+  replicas: 5 # any number; three survive the loss of one machine, and five the loss of two
   minReadySeconds: 15 # a version that crashes within this time replaces no pod
   strategy:
     rollingUpdate: {maxUnavailable: 0}

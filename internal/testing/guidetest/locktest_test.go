@@ -81,7 +81,7 @@ func TestImportAfterALostMajority(t *testing.T) {
 		require.NoError(t, err)
 
 		require.NoError(t, c.Crash(2, 3))
-		require.NoError(t, c.Remove(ctx, 2, 3)) // no cluster is founded while they are listed
+		require.NoError(t, c.Remove(ctx, 2, 3)) // no new cluster starts until they are removed
 		<-hold.Done()
 		require.ErrorIs(t, hold.Err(), quorumlock.ErrLost)
 
