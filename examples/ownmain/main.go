@@ -2,7 +2,7 @@
 // docs/SERVICE.md explains it. To try it as a single process:
 //
 //	QUORUMLOCK_DEV=1 go run ./examples/ownmain
-//	curl -X POST http://127.0.0.1:8080/pay/4711
+//	curl -X POST http://127.0.0.1:8080/reindex/4711
 package main
 
 import (
@@ -54,7 +54,7 @@ func serve(ctx context.Context, node *quorumlock.Node, listener net.Listener) er
 	mux := http.NewServeMux()
 	mux.Handle("GET /live", app.Live(node))
 	mux.Handle("GET /ready", app.Ready(node))
-	mux.Handle("POST /pay/{invoice}", pay(node))
+	mux.Handle("POST /reindex/{customer}", reindex(node))
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 
 	group, ctx := errgroup.WithContext(ctx)

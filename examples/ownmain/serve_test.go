@@ -100,18 +100,18 @@ func TestStopFinishesRequestsAndHandsOver(t *testing.T) {
 		first := startPod(t, c.Node(1))
 		leader := awaitHolder(t, observer, "exporter", election.Leader{})
 		second := startPod(t, c.Node(2))
-		paid := make(chan int, 1)
-		go func() { paid <- first.status(t, http.MethodPost, "/pay/4711") }()
-		awaitHolder(t, observer, "invoice/4711", election.Leader{})
+		response := make(chan int, 1)
+		go func() { response <- first.status(t, http.MethodPost, "/reindex/4711") }()
+		awaitHolder(t, observer, "index/4711", election.Leader{})
 
 		first.sigterm()
 		awaitHolder(t, observer, "exporter", leader)
-		_, err := observer.TryAcquire(t.Context(), "invoice/4711")
+		_, err := observer.TryAcquire(t.Context(), "index/4711")
 		require.ErrorIs(t, err, quorumlock.ErrHeld, "the singleton moves while the request still has its lock")
-		require.Equal(t, http.StatusOK, <-paid)
+		require.Equal(t, http.StatusOK, <-response)
 		require.NoError(t, first.wait())
 		require.ErrorIs(t, c.Node(1).Ready(t.Context()), quorumlock.ErrClosed)
-		require.Equal(t, http.StatusOK, second.status(t, http.MethodPost, "/pay/4711"))
+		require.Equal(t, http.StatusOK, second.status(t, http.MethodPost, "/reindex/4711"))
 	})
 }
 
@@ -124,12 +124,12 @@ func TestServiceStaysUpWithoutAQuorum(t *testing.T) {
 
 		c.Isolate(1)
 		require.Eventually(t, func() bool { return !isReady() }, time.Minute, 100*time.Millisecond)
-		require.Equal(t, http.StatusServiceUnavailable, p.status(t, http.MethodPost, "/pay/4711"))
+		require.Equal(t, http.StatusServiceUnavailable, p.status(t, http.MethodPost, "/reindex/4711"))
 		require.Equal(t, http.StatusOK, p.status(t, http.MethodGet, "/live"))
 
 		c.Heal()
 		require.Eventually(t, isReady, time.Minute, 100*time.Millisecond)
-		require.Equal(t, http.StatusOK, p.status(t, http.MethodPost, "/pay/4711"))
+		require.Equal(t, http.StatusOK, p.status(t, http.MethodPost, "/reindex/4711"))
 	})
 }
 

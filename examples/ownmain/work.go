@@ -13,22 +13,24 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// pay handles a request under the lock of its invoice.
-func pay(node *quorumlock.Node) http.HandlerFunc {
+// reindex rebuilds a customer's search index. Requests for the same customer take turns.
+func reindex(node *quorumlock.Node) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), 5*time.Second)
 		defer cancel()
-		if err := node.Do(ctx, "invoice/"+r.PathValue("invoice"), transfer); err != nil {
-			http.Error(w, err.Error(), app.HTTPStatus(err))
+		if err := node.Do(ctx, "index/"+r.PathValue("customer"), rebuild); err != nil {
+			slog.Warn("reindexing failed", "err", err) // the error can name the holder, so keep it from your users
+			status := app.HTTPStatus(err)
+			http.Error(w, http.StatusText(status), status)
 			return
 		}
-		_, _ = fmt.Fprintln(w, "paid")
+		_, _ = fmt.Fprintln(w, "done")
 	}
 }
 
-// transfer stands for a slow call to a bank. Stop the service meanwhile to see that the request still finishes.
-func transfer(ctx context.Context, token fencing.Token) error {
-	slog.Info("paying", "token", token)
+// rebuild stands for slow work that is safe to repeat. Stop the service meanwhile to see that the request still finishes.
+func rebuild(ctx context.Context, token fencing.Token) error {
+	slog.Info("rebuilding", "token", token)
 	select {
 	case <-time.After(2 * time.Second):
 		return nil
