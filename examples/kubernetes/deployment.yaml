@@ -26,7 +26,7 @@ spec:
     - {name: http, port: 80, targetPort: http}
 ---
 # Without TLS, whoever reaches the peers' port can take any lock.
-# This also blocks the tunnel port of a service mesh. Read "Service meshes" in the manual before you open that port.
+# This also blocks the tunnel port of a service mesh. Read docs/MESHES.md before you open that port.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,5 +1,5 @@
 # Five replicas with volumes, and workers that lock through them. It runs on one node; kustomization.yaml spreads it over
-# three zones. docs/KUBERNETES.md is the manual. Change the image, the storage and the resources.
+# three zones. docs/STATEFULSET.md is the manual. Change the image, the storage and the resources.
 apiVersion: v1
 kind: Service
 metadata:

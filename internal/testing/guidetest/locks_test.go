@@ -60,8 +60,10 @@ func slots(ctx context.Context, node *quorumlock.Node) error {
 		return err
 	}
 	defer hold.Release(ctx)
+	held, cancel := hold.Context(ctx) // canceled if the lock is lost
+	defer cancel()
 	shard := hold.Slots()[0] // 0 to 15: the lowest free slot
-	err = work(ctx, shard, hold.Token())
+	err = work(held, shard, hold.Token())
 	return err
 }
 
@@ -71,8 +73,10 @@ func several(ctx context.Context, node *quorumlock.Node) error {
 		return err
 	}
 	defer hold.Release(ctx)
+	held, cancel := hold.Context(ctx) // canceled if the lock is lost
+	defer cancel()
 	from, to := hold.TokenFor("account/1"), hold.TokenFor("account/2")
-	err = transfer(ctx, from, to)
+	err = transfer(held, from, to)
 	return err
 }
 
