@@ -1,18 +1,11 @@
 package discovery
 
 import (
-	"os"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
-
-// NameAt returns how messages name an instance without Options.Host.
-func NameAt(address string) string {
-	host, _ := os.Hostname()
-	return label{Host: host}.at(address)
-}
 
 func TestNamesAreBounded(t *testing.T) {
 	in := new(Instance)

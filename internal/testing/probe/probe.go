@@ -13,7 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// Parts are the roles of a node. The tests of a role hand them to what its export_test.go has.
+// Parts are the roles of a node. The tests of a role pass them to the functions in its probe.go.
 func Parts(n *quorumlock.Node) node.Parts { return (*node.Node)(n).Parts() }
 
 // Engine is the engine of one of a node's groups. The node must have a Host.

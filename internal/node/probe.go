@@ -5,6 +5,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
+// Only tests use this file. It is not a test file, because the tests in nodetest are another package.
+
 // ProbeHasHostedRoute reports whether an instance would reach the slots of a cluster through its own replica.
 func ProbeHasHostedRoute(n *Node, clusterID string) bool {
 	return routeThroughHosted(n.role.(*Instance).discovery, protocol.ClusterRef{ID: clusterID}) != nil

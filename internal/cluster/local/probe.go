@@ -2,6 +2,8 @@ package local
 
 import "github.com/quorumlock/quorumlock/internal/state/lockfsm"
 
+// Only tests use this file. It is not a test file, because the tests in nodetest are another package.
+
 // WatchState is what a group does for watchers. It is zero while there are none.
 type WatchState struct {
 	Watchers int

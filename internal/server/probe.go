@@ -9,6 +9,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/session/quota"
 )
 
+// Only tests use this file. It is not a test file, because the tests in nodetest are another package.
+
 // A TenantUsage is what a replica counts for the clients and lock-service sessions of one tenant.
 type TenantUsage struct {
 	Links       int

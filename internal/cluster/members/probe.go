@@ -1,5 +1,7 @@
 package members
 
+// Only tests use this file. It is not a test file, because the tests in nodetest are another package.
+
 // ProbeCheckDiskBinding returns the reason why the replica may not become a voter in the group, or nil.
 func ProbeCheckDiskBinding(ro *Roster, group int) error { return ro.groups[group].checkDiskBinding() }
 

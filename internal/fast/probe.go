@@ -12,6 +12,8 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
+// Only tests use this file. It is not a test file, because the tests in nodetest are another package.
+
 // ProbeOpenSlotClient does what a call does that has found no client of a slot.
 func ProbeOpenSlotClient(t *Tier, slot int) { <-t.startOpen(slot).done }
 
