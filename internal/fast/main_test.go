@@ -1,4 +1,4 @@
-package fast_test
+package fast
 
 import (
 	"testing"

@@ -1,4 +1,4 @@
-package members_test
+package members
 
 import (
 	"testing"

@@ -1,0 +1,12 @@
+package discovery_test
+
+import (
+	"testing"
+
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+)
+
+func TestMain(m *testing.M) {
+	testenv.TuneForBubbles()
+	m.Run()
+}

@@ -1,0 +1,15 @@
+package session_test
+
+import (
+	"testing"
+
+	"go.uber.org/goleak"
+
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+)
+
+// TestMain fails the run if a test left a goroutine. None is ignored.
+func TestMain(m *testing.M) {
+	testenv.TuneForBubbles()
+	goleak.VerifyTestMain(m)
+}
