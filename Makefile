@@ -2,7 +2,7 @@
 .PHONY: test lint bench
 
 test:
-	go test -short ./... $(ARGS)
+	CGO_ENABLED=0 go test -short -vet=off ./... $(ARGS)
 
 # go vet takes all packages in one run: it skips a package whose importer it has checked before.
 lint:
