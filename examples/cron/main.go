@@ -23,6 +23,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/testing/crew"
 	"github.com/quorumlock/quorumlock/internal/testing/ports"
 	"github.com/quorumlock/quorumlock/internal/testing/subprocess"
 )
@@ -32,8 +33,7 @@ const (
 	exitFailed = 1
 	exitUsage  = 2
 
-	workers  = 5
-	runLimit = 55 * time.Second
+	workers = 5
 	// workerEnv marks a process that the program started as one of its workers.
 	workerEnv = "QUORUMLOCK_CRON_WORKER"
 )
@@ -61,15 +61,15 @@ func run(args []string, stdout, stderr io.Writer) int {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	ctx, cancel := context.WithTimeout(ctx, runLimit)
-	defer cancel()
+	ctx, watchdog := crew.Watch(ctx)
+	defer watchdog.Stop()
 	dir, err := os.MkdirTemp("", "cron-")
 	if err != nil {
 		fmt.Fprintln(stderr, "cron:", err)
 		return exitFailed
 	}
 	defer os.RemoveAll(dir)
-	d := &director{dir: dir, ticks: *ticks, claim: !*unclaimed, out: stdout, began: time.Now()}
+	d := &director{dir: dir, ticks: *ticks, claim: !*unclaimed, out: stdout, began: time.Now(), watchdog: watchdog}
 	if err := d.run(ctx); err != nil {
 		fmt.Fprintln(stderr, "cron:", err)
 		return exitFailed
@@ -82,11 +82,12 @@ func run(args []string, stdout, stderr io.Writer) int {
 
 // A director starts the workers, kills one, and hears what they run.
 type director struct {
-	dir   string
-	ticks int
-	claim bool
-	out   io.Writer
-	began time.Time
+	dir      string
+	ticks    int
+	claim    bool
+	out      io.Writer
+	began    time.Time
+	watchdog *crew.Watchdog
 
 	crew    [workers]*subprocess.Process
 	reports chan report
@@ -138,6 +139,9 @@ func (d *director) listen(ctx context.Context) error {
 		}
 		switch d.heard = append(d.heard, r); r.Msg {
 		case msgRan:
+			if r.Planned.Unix() > d.last {
+				d.watchdog.Progress()
+			}
 			d.leader, d.first, d.last = r.Leader, cmp.Or(d.first, r.Planned.Unix()), max(d.last, r.Planned.Unix())
 			d.tell("worker %d writes the report for %s", r.Worker, clockTime(r.Planned))
 		case msgFailed, msgSkipped:
@@ -163,7 +167,7 @@ func (d *director) next(ctx context.Context) (report, error) {
 		}
 		return r, nil
 	case <-ctx.Done():
-		return report{}, fmt.Errorf("after %d of %d planned times: %w", max(0, d.last-d.first), d.ticks, ctx.Err())
+		return report{}, fmt.Errorf("after %d of %d planned times: %w", max(0, d.last-d.first), d.ticks, context.Cause(ctx))
 	}
 }
 

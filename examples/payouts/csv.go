@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// maxInvoices keeps the run within its minute.
+	// maxInvoices keeps the run short.
 	maxInvoices = 1000
 	// maxFileSize is far more than maxInvoices need.
 	maxFileSize = 16 << 20
@@ -71,7 +71,7 @@ func parseInvoices(name string, data []byte) ([]invoice, error) {
 	case p.faultCount == 0 && len(p.invoices) == 0:
 		return nil, fmt.Errorf("%s: has no invoices: below the header %q comes one row for each", name, strings.Join(columns, ","))
 	case p.faultCount == 0 && len(p.invoices) > maxInvoices:
-		return nil, fmt.Errorf("%s: has %d invoices; at most %d can be settled within the minute that a run may take",
+		return nil, fmt.Errorf("%s: has %d invoices; at most %d can be settled in one run",
 			name, len(p.invoices), maxInvoices)
 	}
 	return p.invoices, errors.Join(p.faults...)

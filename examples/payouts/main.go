@@ -12,7 +12,9 @@
 // nothing else. The program ends with an audit of that ledger, and with status 0
 // only if every invoice was paid exactly once, to the cent, although at least one
 // worker tried to pay one that another had paid. With -wipe, the cluster must also
-// have five voters again.
+// have five voters again. A run gives up after 55 s without progress.
+//
+// On Windows, run the program in WSL, because it freezes a process with SIGSTOP.
 //
 // Where to read: worker.go is what an application does with the library, ledger.go
 // how a store checks tokens. director.go, faults.go and wipe.go are the other side,
@@ -40,11 +42,8 @@ const (
 	exitUsage       = 2
 	exitInterrupted = 130
 
-	// runLimit is what a run may take before it is given up. -wipe adds healLimit.
-	runLimit = 55 * time.Second
-
 	// The lease must not be so short that a slow machine loses it by itself, nor
-	// so long that waiting for its end takes the run beyond its limit.
+	// so long that waiting for its end looks like a run that is stuck.
 	minLease     = 2 * time.Second
 	maxLease     = 10 * time.Second
 	defaultLease = 5 * time.Second
@@ -93,7 +92,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		return exitUsage
 	case !crew.CanPause:
 		fmt.Fprintln(stderr, "payouts: this demonstration freezes a process with SIGSTOP, which this system does not have;"+
-			" run it on Linux, macOS or a BSD")
+			" on Windows it needs WSL. It also runs on Linux, macOS and the BSDs")
 		return exitFailed
 	}
 	invoices, err := loadInvoices(s.csv)
@@ -118,12 +117,8 @@ func direct(s settings, invoices []invoice, stdout, stderr io.Writer) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	defer stop()
 	interrupted := ctx
-	limit := runLimit
-	if s.wipe {
-		limit += healLimit
-	}
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("gave up after %s", limit))
-	defer cancel()
+	ctx, watchdog := crew.Watch(ctx)
+	defer watchdog.Stop()
 
 	dir, err := os.MkdirTemp("", "payouts-")
 	if err != nil {
@@ -137,7 +132,7 @@ func direct(s settings, invoices []invoice, stdout, stderr io.Writer) int {
 	}
 	d := &director{
 		invoices: invoices, fenced: !s.unfenced, verbose: s.verbose, lease: s.lease, dir: dir,
-		story: &story{w: stdout, began: time.Now()},
+		story: &story{w: stdout, began: time.Now(), watchdog: watchdog},
 	}
 	if s.wipe {
 		d.healing = &healing{}

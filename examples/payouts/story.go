@@ -4,16 +4,21 @@ import (
 	"fmt"
 	"io"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/testing/crew"
 )
 
 // A story is what the user reads while the program runs: one line for each thing
 // that was done or that followed, with the seconds since the start.
 type story struct {
-	w     io.Writer
-	began time.Time
+	w        io.Writer
+	began    time.Time
+	watchdog *crew.Watchdog
 }
 
+// tell prints a line. Each line is a new step or a higher count of payments, so it counts as progress.
 func (s *story) tell(format string, args ...any) {
+	s.watchdog.Progress()
 	fmt.Fprintf(s.w, "%5.1fs  %s\n", time.Since(s.began).Seconds(), fmt.Sprintf(format, args...))
 }
 

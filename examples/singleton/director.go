@@ -23,11 +23,12 @@ const (
 // A director starts the workers and does to them what the story tells. All of it
 // happens in one goroutine; a worker's process has one more, which listens to it.
 type director struct {
-	fenced  bool
-	verbose bool
-	dir     string // holds everything; whoever made it removes it
-	out     io.Writer
-	began   time.Time
+	fenced   bool
+	verbose  bool
+	dir      string // holds everything; whoever made it removes it
+	out      io.Writer
+	began    time.Time
+	watchdog *crew.Watchdog
 
 	store   *store
 	members map[uint64]string
@@ -46,6 +47,7 @@ type move struct {
 
 // tell prints a line of the story with the time since it began, and more goes on.
 func (d *director) tell(format string, args ...any) {
+	d.watchdog.Progress() // each line is a new step
 	fmt.Fprintf(d.out, "%5.1fs  %s\n", time.Since(d.began).Seconds(), fmt.Sprintf(format, args...))
 }
 

@@ -11,6 +11,8 @@
 // file, and with status 0 only if every record is there exactly once, in order, one
 // late write was refused, and each successor went on within the stated time.
 //
+// On Windows, run the program in WSL, because it freezes a process with SIGSTOP.
+//
 // Where to read: worker.go is what an application does with the library, store.go how
 // a store checks tokens. director.go is the other side, which starts the workers and
 // makes their life hard.
@@ -36,9 +38,6 @@ const (
 	exitUsage       = 2
 	exitInterrupted = 130
 
-	// runLimit is what a run may take before it is given up, on a busy machine too.
-	runLimit = 55 * time.Second
-
 	// lease is within what time after its death or freeze the exporter of a worker
 	// goes on elsewhere (SessionTTL).
 	lease           = 3 * time.Second
@@ -46,8 +45,6 @@ const (
 	// slack is what a slow machine may add.
 	slack = 2 * time.Second
 )
-
-var errTooLong = fmt.Errorf("gave up after %s", runLimit)
 
 func main() {
 	if os.Getenv(workerEnv) != "" {
@@ -68,7 +65,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	}
 	if !crew.CanPause {
 		fmt.Fprintln(stderr, "singleton: this demonstration freezes a process with SIGSTOP, which this system does not have;"+
-			" run it on Linux, macOS or a BSD")
+			" on Windows it needs WSL. It also runs on Linux, macOS and the BSDs")
 		return exitFailed
 	}
 	// SIGPIPE: whoever read the output has gone, which is no reason to leave the
@@ -76,8 +73,8 @@ func run(args []string, stdout, stderr io.Writer) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	defer stop()
 	interrupted := ctx
-	ctx, cancel := context.WithTimeoutCause(ctx, runLimit, errTooLong)
-	defer cancel()
+	ctx, watchdog := crew.Watch(ctx)
+	defer watchdog.Stop()
 
 	dir, err := os.MkdirTemp("", "singleton-")
 	if err != nil {
@@ -85,7 +82,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		return exitFailed
 	}
 	defer os.RemoveAll(dir)
-	d := &director{fenced: !*unfenced, verbose: *verbose, dir: dir, out: stdout, began: time.Now()}
+	d := &director{fenced: !*unfenced, verbose: *verbose, dir: dir, out: stdout, began: time.Now(), watchdog: watchdog}
 	a, err := d.run(ctx)
 	switch {
 	case interrupted.Err() != nil:
