@@ -124,7 +124,7 @@ func (d *director) startWorker(id uint64, life int) error {
 		Ledger:  d.ledger.path,
 		Fenced:  d.fenced,
 		Lease:   d.lease,
-		Bank:    bankTime(len(d.invoices), d.healing != nil),
+		Bank:    bankTime(len(d.invoices), d.lease, d.healing != nil),
 		Verbose: d.verbose,
 	}
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
@@ -153,10 +153,10 @@ func (d *director) replicaDir(worker uint64) string {
 }
 
 // bankTime is how long a payment takes at the bank: such that the work lasts
-// beyond all faults, and a large file still ends within the minute.
-func bankTime(invoices int, wipe bool) time.Duration {
+// beyond all faults, and a large file does not prolong the run.
+func bankTime(invoices int, lease time.Duration, wipe bool) time.Duration {
 	const most = 400 * time.Millisecond
-	work := 14 * time.Second
+	work := lease + 4*time.Second // the freeze lasts about one lease
 	if wipe {
 		work += 5 * time.Second
 	}

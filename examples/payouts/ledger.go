@@ -69,8 +69,15 @@ func (l *ledger) write(ctx context.Context, do func(*bbolt.Tx) error) error {
 
 // open opens the file as soon as no other process is in the way, and closes it after do.
 func (l *ledger) open(ctx context.Context, readOnly bool, do func(*bbolt.DB) error) error {
+	options := &bbolt.Options{
+		ReadOnly: readOnly,
+		Timeout:  1, // one try: bbolt's own come too seldom
+		// A real ledger must sync. This temporary file only has to survive killed processes, and four syncs for each
+		// invoice would keep all workers waiting on a slow disk. The replicas do sync their logs.
+		NoSync: true,
+	}
 	for {
-		db, err := bbolt.Open(l.path, 0o600, &bbolt.Options{ReadOnly: readOnly, Timeout: 1}) // one try: bbolt's own come too seldom
+		db, err := bbolt.Open(l.path, 0o600, options)
 		if err == nil {
 			err = errors.Join(do(db), db.Close())
 		}
