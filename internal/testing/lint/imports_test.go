@@ -54,7 +54,7 @@ var mayImport = map[string][]string{
 	"internal/client":            role("internal/session", "internal/session/quota", "internal/protocol", "internal/protocol/mux", "internal/cluster/health", "internal/engine/raft", "internal/link"),
 	"internal/server/tenant":     role("internal/session/quota", "internal/protocol", "internal/cluster/local", "internal/link"),
 	"internal/lockservice":       role("internal/server/tenant", "internal/session", "internal/protocol", "internal/cluster/local", "internal/link"),
-	"internal/server":            role("internal/server/tenant", "internal/protocol", "internal/protocol/mux", "internal/cluster/local", "internal/engine/memlog", "internal/link"),
+	"internal/server":            role("internal/server/tenant", "internal/session/quota", "internal/protocol", "internal/protocol/mux", "internal/cluster/local", "internal/engine/memlog", "internal/link"),
 	"internal/fast":              role("internal/lockservice", "internal/server/tenant", "internal/client", "internal/server", "internal/session", "internal/protocol", "internal/protocol/mux", "internal/cluster/local", "internal/cluster/members", "internal/engine/memlog", "internal/engine/raft", "internal/link"),
 	"internal/discovery":         role("internal/cluster/backup", "internal/cluster/health", "internal/cluster/members", "internal/engine/...", "internal/link"),
 	"internal/node":              role("internal/discovery", "internal/lockservice", "internal/server/tenant", "internal/fast", "internal/client", "internal/server", "internal/session", "internal/session/quota", "internal/protocol", "internal/cluster/...", "internal/engine/...", "internal/holdctx", "internal/link"),
