@@ -11,14 +11,14 @@ import (
 	"github.com/quorumlock/quorumlock"
 )
 
-// healLimit is how long the story waits for the new replica's vote.
+// healLimit is how long the story waits for each step towards the new replica's vote.
 const healLimit = 30 * time.Second
 
 // A healing is what became of the cluster after a disk was wiped.
 type healing struct {
 	lost    uint64              // the worker, and the id of the replica whose disk it was
 	witness uint64              // the worker that is asked for the members
-	toVote  time.Duration       // from the restart; 0 if the vote did not come within healLimit
+	toVote  time.Duration       // from the restart; 0 if the vote did not come
 	members []quorumlock.Member // at the end of the run
 }
 
@@ -57,10 +57,12 @@ func (d *director) wipeDisk(ctx context.Context) error {
 	return err
 }
 
-// watchHealing tells the changes of the members, until a new one has a vote or healLimit is over.
+// watchHealing tells the changes of the members, until a new one has a vote or a step takes longer than healLimit.
 func (d *director) watchHealing(ctx context.Context, started time.Time) error {
 	h := d.healing
-	for told := 0; h.toVote == 0 && time.Since(started) < healLimit; {
+	lastProgress := started
+	reached := make(map[quorumlock.Step]bool) // a step that repeats is no progress
+	for told := 0; h.toVote == 0 && time.Since(lastProgress) < healLimit; {
 		if err := d.pass(ctx, breather); err != nil {
 			return err
 		}
@@ -69,6 +71,10 @@ func (d *director) watchHealing(ctx context.Context, started time.Time) error {
 			return err
 		}
 		for _, c := range r.Changes[told:] {
+			if !reached[c.Step] {
+				reached[c.Step] = true
+				lastProgress = time.Now()
+			}
 			after := c.At.Sub(started)
 			switch c.Step {
 			case quorumlock.StepAdded:
@@ -115,7 +121,7 @@ func (h *healing) voters() (ids []uint64) {
 
 func (h *healing) printRecovery(w io.Writer) {
 	if h.toVote == 0 {
-		fmt.Fprintf(w, "  disk wiped      its new replica had no vote %v after the start\n", healLimit)
+		fmt.Fprintf(w, "  disk wiped      its new replica had no vote, and made no progress for %v\n", healLimit)
 		return
 	}
 	fmt.Fprintf(w, "  disk wiped      its new replica had a vote %s after the start\n", seconds(h.toVote))

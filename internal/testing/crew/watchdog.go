@@ -7,7 +7,7 @@ import (
 )
 
 // StallLimit is how long a demonstration may go without progress. It is well above the longest planned wait, which is
-// 30 s for the vote of a new replica.
+// 30 s for a step in the replacement of a replica.
 const StallLimit = 55 * time.Second
 
 // A Watchdog gives up on a demonstration that is stuck. A limit on the total time would also fail a demonstration that
