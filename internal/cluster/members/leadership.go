@@ -9,6 +9,15 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
+// A nonVoterError is the ID of a member that cannot lead. It matches ErrNotMember, but omits that error's misleading text.
+type nonVoterError uint64
+
+func (id nonVoterError) Error() string {
+	return fmt.Sprintf("quorumlock: replica %d is not a voter, and only a voter can lead", uint64(id))
+}
+
+func (nonVoterError) Unwrap() error { return errs.ErrNotMember }
+
 // TransferLeadership makes target, a voter, the leader of the groups with the given indexes, or of all groups if there
 // are no indexes.
 func (ro *Roster) TransferLeadership(ctx context.Context, target uint64, indexes []int) error {
@@ -24,8 +33,12 @@ func (ro *Roster) TransferLeadership(ctx context.Context, target uint64, indexes
 	// leadership transfer.
 	if err := proc.Parallel(chosen, func(g *memberGroup) error {
 		m, err := g.membership(ctx)
-		if err == nil && !m.IsVoter(target) {
-			err = fmt.Errorf("%w: replica %d is not a voter", errs.ErrNotMember, target)
+		switch {
+		case err != nil:
+		case m.Member(target) == nil:
+			err = fmt.Errorf("%w: %d; the members are %v", errs.ErrNotMember, target, m.IDs())
+		case !m.IsVoter(target):
+			err = nonVoterError(target)
 		}
 		return err
 	}); err != nil {
