@@ -102,3 +102,13 @@ func TestLongListAsJSON(t *testing.T) {
 	require.ErrorIs(t, listLocks(t, &out, 4, failsAt(1), "-url", "alive", "-json"), io.ErrUnexpectedEOF)
 	require.Empty(t, out.String())
 }
+
+func TestLockSaysThatItListsOnlySomeWaiters(t *testing.T) {
+	t.Parallel()
+	for count, note := range map[int]string{2: "", 3: "These are the first 2 of 3 waiters. The dashboard lists all.\n"} {
+		url := serveJSON(t, map[string]any{"lock.json": api.Lock{Name: "a", WaiterCount: count, Waiters: make([]api.Waiter, 2)}})
+		code, _, errs := tried(t, "lock", "-url", url, "a")
+		require.Zero(t, code)
+		require.Equal(t, note, errs)
+	}
+}

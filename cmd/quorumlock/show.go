@@ -174,7 +174,11 @@ func (t *tool) lock() func(context.Context, []string) error {
 		if len(rows) > 0 {
 			text += formatTable("\tOWNER\tSESSION\tPROCESS\tMODE\tTOKEN\tAGE", rows...)
 		}
-		return t.printResult(l, text)
+		err = t.printResult(l, text)
+		if isCut := len(l.Waiters) < l.WaiterCount; isCut && err == nil && !t.json {
+			_, err = fmt.Fprintf(t.errOut, "These are the first %d of %d waiters. The dashboard lists all.\n", len(l.Waiters), l.WaiterCount)
+		}
+		return err
 	}
 }
 
