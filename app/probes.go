@@ -37,11 +37,11 @@ func Live(node *quorumlock.Node, checks ...func() error) http.Handler {
 // responds with 200 and says so in the body. That does not apply with Options.Join, or once it has found the node ready.
 func Ready(node *quorumlock.Node) http.Handler {
 	return probe(func() (string, error) {
-		s := node.Status()
+		s, report := (*internalnode.Node)(node).Diagnose()
 		if s.Err != nil {
 			return "", s.Err
 		}
-		err := checkReady(&s)
+		err := checkReady(&s, report.Message().String())
 		if reason := (*internalnode.Node)(node).ProbeRollout(err == nil); reason != "" {
 			return "ok: " + reason, nil
 		}
@@ -49,11 +49,13 @@ func Ready(node *quorumlock.Node) http.Handler {
 	})
 }
 
-func checkReady(s *quorumlock.Status) error {
+// checkReady returns why the node cannot acquire locks, or nil. message is its health summary with the next step.
+func checkReady(s *quorumlock.Status, message string) error {
+	lacksLeader := slices.ContainsFunc(s.Groups, func(g quorumlock.GroupStatus) bool { return g.Leader == 0 })
 	switch {
-	case !s.Ready:
-		return errors.New(s.Health.String())
-	case slices.ContainsFunc(s.Groups, func(g quorumlock.GroupStatus) bool { return g.Leader == 0 }):
+	case !s.Ready, lacksLeader && s.Health.Level == quorumlock.HealthNoMajority:
+		return errors.New(string(s.Health.Level) + ": " + message)
+	case lacksLeader: // the health allows time for an election
 		return errors.New("no majority: no replica leads")
 	}
 	return nil

@@ -241,7 +241,7 @@ func TestListedMajorityPreventsAFounding(t *testing.T) {
 			added := c.Node(add(t, c))
 			_, err := added.Acquire(testenv.Within(t, time.Duration(testenv.Sized(15, 7))*time.Second), "x")
 			require.ErrorIs(t, err, quorumlock.ErrNoQuorum)
-			require.ErrorContains(t, err, "every listed address must answer or leave the list")
+			require.ErrorContains(t, err, "every address in the discovery list must respond")
 			lose(t, c, 2, 3)
 			acquire(t, added, "x")
 		})

@@ -89,7 +89,7 @@ type GroupStatus struct {
 // A Health reports how close the cluster is to losing its quorum. A follower learns it from the leader.
 type Health struct {
 	Level     HealthLevel
-	Summary   string          // one sentence on which replicas are missing, and why
+	Summary   string          // what is wrong and where, and then details; its wording may change
 	Since     time.Time       // when health dropped to this level; zero if healthy or unknown
 	Voters    int             // number of voting replicas
 	Reachable int             // number of reachable voters

@@ -139,7 +139,7 @@ func TestStatusSaysWhatAnInstanceWaitsFor(t *testing.T) {
 		for _, command := range []string{"status", "members", "locks"} {
 			code, out, errs := tried(t, command, "-url", url)
 			require.Equal(t, exitFailed, code, command)
-			require.Contains(t, out+errs, "the list of Discover is empty", command)
+			require.Contains(t, out+errs, "the discovery list is empty", command)
 		}
 	})
 }

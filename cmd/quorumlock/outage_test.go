@@ -70,3 +70,14 @@ func TestStatusGivesEachNextStepOnce(t *testing.T) {
 	_, out, _ = tried(t, "status", "-url", both+","+other)
 	require.Contains(t, out, "next step, says "+other+"/: Repair this disk.\n")
 }
+
+func TestStatusGivesTheProblemThenTheStepThenTheDetails(t *testing.T) {
+	t.Parallel()
+	seenBy := func(name string) string {
+		return serveJSON(t, map[string]any{"cluster.json": api.Cluster{InstanceName: name, Health: "no majority",
+			Detail: "c does not respond. Next step: Start it. Details: refused", NextStep: "Start it."}})
+	}
+	_, out, _ := tried(t, "status", "-url", seenBy("a")+","+seenBy("b"))
+	_, messages, _ := strings.Cut(out, "warning: ")
+	require.Equal(t, "instances a b: c does not respond\nnext step: Start it.\ndetails: refused\n", messages)
+}

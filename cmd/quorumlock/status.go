@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 )
 
 // A replicaStatus is one replica's view of the cluster, or the error from querying that replica.
@@ -100,8 +102,12 @@ func formatStatus(all []replicaStatus) string {
 	}
 	text := formatTable("URL\t"+process+"\tHEALTH\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", rows...)
 	text += formatWarnings("different clusters: ", otherClusterWarnings(all))
-	text += formatWarnings("" /* prefix */, statusWarnings(all))
+	warnings, details := statusWarnings(all)
+	text += formatWarnings("" /* prefix */, warnings)
 	text += formatNextSteps(all)
+	for _, line := range details {
+		text += "details: " + api.Printable(line) + "\n"
+	}
 	if best.Ready && best.Voters == 1 && len(best.Instances) > 1 {
 		text += fmt.Sprintf("note: only 1 of %d instances votes, so its crash interrupts all locks. Three vote once three have run for a minute\n", len(best.Instances))
 	}
@@ -147,9 +153,9 @@ func formatQuorum(g api.Group) string {
 	return "lost"
 }
 
-// statusWarnings returns the errors, health details and warnings of all replicas. A message that several replicas report
-// appears once.
-func statusWarnings(all []replicaStatus) (lines []string) {
+// statusWarnings returns the errors, health problems and warnings of all replicas. A message that several replicas report
+// appears once. The details of the health problems are separate, since they come after the next steps.
+func statusWarnings(all []replicaStatus) (lines, details []string) {
 	var order []string
 	kind, text, reportedBy := "replica", make(map[string]string), make(map[string][]string)
 	for _, s := range all {
@@ -160,10 +166,15 @@ func statusWarnings(all []replicaStatus) (lines []string) {
 		if s.InstanceName != "" {
 			kind = "instance"
 		}
-		for i, message := range append([]string{s.Detail}, s.Warnings...) {
+		summary := health.Parse(s.Detail) // its step is also in s.NextStep
+		for i, message := range append([]string{summary.Problem}, s.Warnings...) {
 			key, name := message, nameOrID(s.InstanceName, s.Replica)
 			if i == 0 && (s.Health == "degraded" || s.Health == "critical") {
 				key = s.Health // replicas describe the same problem, but sampled at different times
+			}
+			isNewProblem := i == 0 && reportedBy[key] == nil
+			if isNewProblem && summary.Details != "" && !slices.Contains(details, summary.Details) {
+				details = append(details, summary.Details)
 			}
 			switch {
 			case message == "":
@@ -183,7 +194,7 @@ func statusWarnings(all []replicaStatus) (lines []string) {
 		}
 		lines = append(lines, fmt.Sprintf("%s %s: %s", label, strings.Join(reportedBy[key], " "), text[key]))
 	}
-	return lines
+	return lines, details
 }
 
 // formatNextSteps returns each distinct next step once, with a replica that advises it unless all do.

@@ -65,7 +65,7 @@ func TestSharedAnswerIsTaken(t *testing.T) {
 		}
 		require.Empty(t, a.report().Obstacle)
 		a.ask(3)
-		require.Contains(t, a.report().Obstacle, "lacks the instance at "+NameAt(addr(3)))
+		require.Contains(t, a.report().Obstacle, NameAt(addr(3))+" is running, but is missing")
 	})
 	runInBubble(t, "the instance that shares it founds", func(t *testing.T, f *fixture) {
 		a, b := f.open(1), f.open(2)

@@ -77,14 +77,6 @@ func (in *Instance) reportFromLocked(address string) *report {
 	return nil
 }
 
-// describeSilenceLocked says why there is no report from address.
-func (in *Instance) describeSilenceLocked(address string) string {
-	if c := in.contacts[address]; c != nil && c.err != nil {
-		return peer.Printable(fmt.Sprintf("%s: %v%s", in.nameOf(address), c.err, listenHint(address, c.err)))
-	}
-	return in.nameOf(address) + ": no answer yet"
-}
-
 // forgetContactsLocked closes idle streams, and drops the contacts that have been idle for as long.
 func (in *Instance) forgetContactsLocked() {
 	idleSince := in.Uptime() - 2*in.UnreachableTimeout()
@@ -198,11 +190,11 @@ func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream
 	switch {
 	case err != nil:
 	case response.Report == nil:
-		err = errors.New("the process there is no instance")
+		err = wrongResponse{errors.New("the process there is no instance")}
 	case response.Report.Address == "":
-		err = errors.New("the instance there has not found itself in its list")
+		err = wrongResponse{errors.New("the instance there is missing from its own discovery list")}
 	case response.Report.Address != address:
-		err = fmt.Errorf("the instance there has the address %q: each must be listed once, under its Address", response.Report.Address)
+		err = wrongResponse{fmt.Errorf("the instance there has the address %q: each must be listed once, under its Address", response.Report.Address)}
 	default:
 		in.observe(&response)
 		in.mu.Lock()

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 )
 
 // A member that the list lacks may have ended, or may be newer than the answer. This file tells the two apart. See
@@ -148,6 +150,6 @@ func (all sightings) obstacle(l *list, nameOf func(address string) string) strin
 		return ""
 	}
 	slices.Sort(unaccounted)
-	return fmt.Sprintf("the replicas at %s are not listed, but may be newer than a cached answer of Discover. That is ruled out %v after their start",
-		abbreviate(slices.Compact(unaccounted)), l.answerAge())
+	return health.Advise(fmt.Sprintf("the replicas at %s are not listed, but may be newer than a cached answer from DNS", abbreviate(slices.Compact(unaccounted))),
+		fmt.Sprintf("Wait up to %v for the cached discovery list to expire", l.answerAge()))
 }

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 )
 
 // This file founds a cluster. Its safety rests on each condition here and in judge.go: see docs/design/discovery.md,
@@ -71,15 +72,15 @@ func (in *Instance) obstacleLocked() string {
 	case in.leaving:
 		return "it is shutting down"
 	case in.founding:
-		return "it is founding a cluster"
+		return "it is bootstrapping a new cluster"
 	case f.cluster != nil && f.quiet(in.Uptime()) < settle:
-		return fmt.Sprintf("its cluster had a quorum or was proposed within the last %v", settle)
+		return fmt.Sprintf("it is waiting up to %v for a leader of its cluster", settle)
 	case in.listProblemLocked() != "":
 		return in.listProblemLocked()
 	case l.changes > sampleChanges:
-		return "the list of Discover keeps changing. It must name all instances in each answer, not a sample"
+		return health.Advise("the discovery list keeps changing", "Check that each lookup returns all instances, not a sample")
 	case !l.settled(settle):
-		return fmt.Sprintf("the list of Discover must stay the same for %v", settle)
+		return health.Advise("the discovery list is new or has just changed", fmt.Sprintf("Wait: the list must stay the same for %v", settle))
 	}
 	return in.omissionLocked(in.sightings)
 }
@@ -88,8 +89,8 @@ func (in *Instance) obstacleLocked() string {
 func (in *Instance) omissionLocked(members sightings) string {
 	l := &in.list
 	if r := in.findReportLocked(func(r *report) bool { return !l.has(r.Address) && in.mayBelongLocked(r) }); r != nil {
-		return fmt.Sprintf("the list of Discover lacks the instance at %s, which is running. A cached answer should expire soon. "+
-			"Otherwise the list must name all instances until they have ended, not a sample. If that is another deployment, give each its own Options.Cluster", r.name())
+		return health.Advise(r.name()+" is running, but is missing from the discovery list",
+			health.ListAdvice+". If that instance belongs to another deployment, give each deployment its own Options.Cluster")
 	}
 	return cmp.Or(in.promises.obstacle(l, in.nameOf), members.obstacle(l, in.nameOf))
 }
@@ -104,7 +105,7 @@ func (in *Instance) maybeFoundLocked() {
 	var silent []string
 	for _, address := range in.list.addresses {
 		if r := in.reportFromLocked(address); r == nil {
-			silent = append(silent, in.describeSilenceLocked(address))
+			silent = append(silent, address)
 		} else if address != in.address {
 			// Voters cannot elect a leader while they are cut off, so that time does not count against them.
 			judged := *r
@@ -114,9 +115,9 @@ func (in *Instance) maybeFoundLocked() {
 	}
 	switch {
 	case len(silent) > 0 && (own.Obstacle == "" || in.list.changes <= sampleChanges):
-		in.waiting = fmt.Sprintf("every listed address must answer or leave the list, but %d of %d do not: %s", len(silent), len(in.list.addresses), silent[0])
+		in.waiting = in.silenceObstacleLocked(silent)
 	case own.CannotFound:
-		in.waiting = fmt.Sprintf("%s cannot host a replica: %v", own.name(), in.hostErr)
+		in.waiting = health.Advise(fmt.Sprintf("%s cannot host a replica: %v", own.name(), in.hostErr), health.DirAdvice)
 	default:
 		in.waiting = judge(reports, stuckFactor*in.unit())
 	}

@@ -20,7 +20,8 @@ func judge(reports []*report, stuck time.Duration) string {
 		case r.Groups != own.Groups:
 			return fmt.Sprintf("Options.Groups is %d at %s and %d at %s: it must be the same", own.Groups, own.name(), r.Groups, r.name())
 		case r.List != own.List:
-			return fmt.Sprintf("the lists of Discover differ: %s has %d addresses, and %s has %d. %s", own.name(), own.ListSize, r.name(), r.ListSize, health.ListAdvice)
+			problem := fmt.Sprintf("the discovery lists differ: %s has %d addresses, and %s has %d", own.name(), own.ListSize, r.name(), r.ListSize)
+			return health.Advise(problem, health.ListAdvice)
 		}
 	}
 	for _, r := range reports {
@@ -37,7 +38,8 @@ func judge(reports []*report, stuck time.Duration) string {
 			}
 		}
 		if 2*answering > len(voters) {
-			return fmt.Sprintf("%d of %d voters answer, and have %v to elect a leader", answering, len(voters), stuck)
+			return health.Advise(fmt.Sprintf("%d of %d voters respond, but have no leader", answering, len(voters)),
+				fmt.Sprintf("Wait: they have %v to elect a leader, and then the instances bootstrap a new cluster", stuck))
 		}
 	}
 	return ""

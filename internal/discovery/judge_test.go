@@ -14,16 +14,16 @@ func TestJudge(t *testing.T) {
 		change func(a, b *report) // of two of three voters
 		want   string
 	}{
-		{"a quorum answers", func(a, b *report) {}, "2 of 3 voters answer"},
-		{"a quorum is starting", func(a, b *report) { a.Replica.Voters, b.Replica.Voters = nil, nil }, "2 of 3 voters answer"},
-		{"one voter has had its time", func(a, b *report) { a.Quiet, b.Quiet = stuck, stuck-1 }, "2 of 3 voters answer"},
+		{"a quorum answers", func(a, b *report) {}, "2 of 3 voters respond"},
+		{"a quorum is starting", func(a, b *report) { a.Replica.Voters, b.Replica.Voters = nil, nil }, "2 of 3 voters respond"},
+		{"one voter has had its time", func(a, b *report) { a.Quiet, b.Quiet = stuck, stuck-1 }, "2 of 3 voters respond"},
 		{"all voters have had their time", func(a, b *report) { a.Quiet, b.Quiet = stuck, stuck }, ""},
 		{"a minority answers", func(a, b *report) { b.Replica = nil }, ""},
 		{"half answer", func(a, b *report) { a.Replica.Voters[4], b.Replica.Voters[4] = addr(4), addr(4) }, ""},
 		{"voters of two clusters", func(a, b *report) { b.Cluster = clusterOf(2, 1, 1, 2, 3) }, ""},
 		{"the founder objects", func(a, b *report) { a.Obstacle = "no" }, addr(1) + ": no"},
 		{"reports_are_judged", func(a, b *report) { b.Obstacle = "no" }, addr(2) + ": no"},
-		{"lists_agree", func(a, b *report) { b.List = "another of the same size" }, "lists of Discover differ"},
+		{"lists_agree", func(a, b *report) { b.List = "another of the same size" }, "discovery lists differ"},
 		{"groups differ", func(a, b *report) { b.Groups = 2 }, "Options.Groups"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -50,7 +50,7 @@ func TestVotersGetTheirTimeAfterAnOutage(t *testing.T) {
 		b.settle(1, 2)
 		for range stuckFactor {
 			a.ask(2)
-			a.requireWaits("2 of 3 voters answer")
+			a.requireWaits("2 of 3 voters respond")
 			time.Sleep(time.Second)
 		}
 		a.ask(2)

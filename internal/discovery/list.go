@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -123,8 +124,9 @@ func (l *list) problem(address string) string {
 	case l.addresses == nil:
 		return "Discover has not returned yet"
 	case !l.has(address):
-		return fmt.Sprintf("the list of Discover, %s, lacks %s. It must name every instance from before it starts: "+
-			"in Kubernetes, use a headless Service (clusterIP: None) with publishNotReadyAddresses: true", abbreviate(l.addresses), cmp.Or(address, "this machine"))
+		return health.Advise(fmt.Sprintf("%s is missing from the discovery list %s", cmp.Or(address, "this machine"), abbreviate(l.addresses)),
+			"Allow 30 s for DNS caches to expire. Then check that the list includes instances that are not ready: "+
+				"in Kubernetes, use a headless Service (clusterIP: None) with publishNotReadyAddresses: true")
 	}
 	return ""
 }
@@ -141,7 +143,7 @@ func abbreviate[T any](addresses []T) string {
 // normalize validates an answer, and returns its distinct addresses in canonical form, sorted.
 func normalize(answer []string) (addresses []string, err error) {
 	if len(answer) == 0 {
-		return nil, errors.New("the list of Discover is empty: it must name every instance, this one included")
+		return nil, errors.New("the discovery list is empty: it must name every instance, this one included")
 	}
 	for _, address := range answer {
 		hostport.Check(func(format string, args ...any) { err = cmp.Or(err, fmt.Errorf(format, args...)) }, "an address from Discover", address)

@@ -10,8 +10,8 @@ import (
 )
 
 var (
-	errIsolated = errors.New("this instance has the only vote, and serves no locks until it reaches another instance or finds itself in the list")
-	errPaused   = errors.New("this process was paused, and serves no locks until its list shows that no other cluster has replaced its own")
+	errIsolated = errors.New("this instance has the only vote, and serves no locks until it reaches another instance or finds itself in the discovery list")
+	errPaused   = errors.New("this process was paused, and serves no locks until it knows that no new cluster has replaced its own")
 )
 
 // A pauseGuard keeps a hosted replica from serving after a pause of the process that was long enough for a founding. It

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 )
 
 // This file resumes the replica of a former process. Its safety rests on each condition here: see
@@ -113,7 +114,10 @@ func (in *Instance) resumeObstacleLocked() string {
 	if obstacle == "" || in.hasWitnessLocked(p) || in.isGapShortLocked(p) {
 		return ""
 	}
-	return "no instance has run throughout the restart, not all have answered soon after it, and " + obstacle
+	return health.Message{
+		Problem: "no instance that has run throughout the restart responds, so a new cluster may have replaced the old one",
+		Details: obstacle,
+	}.String()
 }
 
 // reopen returns the useFunc of a resumed replica. It counts the attempt in the record, so that a directory that crashes
@@ -187,8 +191,8 @@ func (all promises) obstacle(l *list, nameOf func(address string) string) string
 	maps.DeleteFunc(all, func(_ string, at time.Duration) bool { return l.askedAt-at >= l.answerAge() })
 	for _, address := range slices.Sorted(maps.Keys(all)) {
 		if !l.has(address) {
-			return fmt.Sprintf("the instance at %s is not listed, but may have restarted since a cached answer of Discover. That is ruled out %v after its restart",
-				nameOf(address), l.answerAge())
+			return health.Advise(nameOf(address)+" is not listed, but may have restarted since DNS cached the discovery list",
+				fmt.Sprintf("Wait up to %v for the cached list to expire", l.answerAge()))
 		}
 	}
 	return ""

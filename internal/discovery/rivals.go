@@ -1,9 +1,10 @@
 package discovery
 
 import (
-	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 )
 
 // This file weighs the evidence that the list is wrong. See docs/design/discovery.md, "When the list is wrong".
@@ -161,6 +162,6 @@ func (in *Instance) rivalWarningLocked() string {
 	if r == nil {
 		return ""
 	}
-	return fmt.Sprintf("another cluster is running at %s, and does not share these locks. If it is of this deployment, correct the list of Discover. "+
-		"If not, give each deployment its own Options.Cluster", r.name())
+	return health.Advise("another cluster is running at "+r.name()+", and does not share these locks",
+		"If it belongs to this deployment, make the discovery list include all instances. Otherwise give each deployment its own Options.Cluster")
 }

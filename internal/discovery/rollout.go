@@ -3,12 +3,11 @@ package discovery
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
@@ -62,8 +61,11 @@ func (in *Instance) ProbeRollout(isReady bool) string {
 	if len(silent) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("no locks yet, but a rollout may go on: there is no sign of a quorum, and a new cluster waits for %s to answer or leave the list",
-		peer.Printable(abbreviate(silent)))
+	var names []string
+	for _, address := range silent {
+		names = append(names, in.nameOf(address))
+	}
+	return "no locks yet: " + health.DescribeSilence(names) + ". There is no sign of a quorum, so this probe passes to let a rollout go on"
 }
 
 // rolloutLoop tries the listed addresses until a probe finds the instance ready. It cannot leave that to the founder,

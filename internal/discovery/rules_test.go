@@ -33,13 +33,13 @@ func TestRulesOfTheList(t *testing.T) {
 	runInBubble(t, "all_answer", func(t *testing.T, f *fixture) {
 		a := f.open(1)
 		a.settle(1, 2)
-		a.requireWaits("must answer") // not asked
+		a.requireWaits("must respond") // not asked
 		a.ask(2)
-		a.requireWaits("must answer") // refused
+		a.requireWaits("must respond") // refused
 		f.open(2).settle(1, 2)
 		a.ask(2)
 		a.settle(1, 2)
-		a.requireWaits("must answer") // its report is too old
+		a.requireWaits("must respond") // its report is too old
 		a.ask(2)
 		a.requireFounds()
 	})
@@ -48,7 +48,7 @@ func TestRulesOfTheList(t *testing.T) {
 		a.settle(1, 2)
 		b.settle(1, 2, 3)
 		a.ask(2)
-		a.requireWaits("lists of Discover differ")
+		a.requireWaits("discovery lists differ")
 		b.settle(1, 2)
 		a.ask(2)
 		a.requireFounds()
@@ -64,7 +64,7 @@ func TestRulesOfTheList(t *testing.T) {
 		a.settle(1)
 		b.answer(1, 2)
 		b.ask(1)
-		a.requireWaits("lacks the instance at " + NameAt(addr(2)))
+		a.requireWaits(NameAt(addr(2)) + " is running, but is missing")
 		require.NoError(t, b.Close())
 		a.ask(2)
 		a.requireFounds()
@@ -121,7 +121,7 @@ func TestRulesOfKnownClusters(t *testing.T) {
 		a := f.open(1)
 		a.settle(1, 2)
 		a.follow(leaderReport(clusterOf(1, 1, 2), 2))
-		require.ErrorContains(t, a.offer(proposedBy(2, 2), a.report()), "had a quorum")
+		require.ErrorContains(t, a.offer(proposedBy(2, 2), a.report()), "for a leader of its cluster")
 	})
 }
 

@@ -62,10 +62,14 @@ func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) hea
 		s.Warnings = append(s.Warnings, aloneWarning)
 	}
 	if level := in.observed.level(); level > in.MaxLevel {
-		s.Warnings = append(s.Warnings, fmt.Sprintf("this instance cannot host a replica: its release supports feature level %d, and the cluster has %d", in.MaxLevel, level))
+		s.Warnings = append(s.Warnings, health.Message{
+			Problem: "this instance cannot host a replica",
+			Step:    "Upgrade it",
+			Details: fmt.Sprintf("its release supports feature level %d, and the cluster has %d", in.MaxLevel, level),
+		}.String())
 	}
 	if in.hostErr != nil {
-		s.Warnings = append(s.Warnings, peer.Printable("this instance's last replica has failed: "+in.hostErr.Error()))
+		s.Warnings = append(s.Warnings, health.DescribeHostFailure(in.hostErr))
 	}
 	client.Deployment, client.Instance = raft.WithDiscover, seen
 	return health.Assess(client)
@@ -124,37 +128,37 @@ func (in *Instance) listProblemLocked() string {
 // listWarningLocked says what a problem with the list means for a running cluster, or "".
 func (in *Instance) listWarningLocked() string {
 	if problem := in.listProblemLocked(); problem != "" && in.hasLeaderLocked() {
-		return "no instance can be added, and no lost cluster replaced: " + problem
+		m := health.Parse(problem)
+		m.Details = "while this lasts, no instance can be added, and no lost cluster replaced"
+		return m.String()
 	}
 	return ""
 }
 
 // tlsWarningLocked names a listed instance that uses TLS while this one does not, or the reverse, or returns "".
 func (in *Instance) tlsWarningLocked() string {
-	const advice = ". " + health.TLSAdvice
 	t, suspicion := in.transport.Load(), ""
 	for _, address := range in.list.addresses {
 		if t == nil || address == in.address || in.reportFromLocked(address) != nil {
 			continue
 		}
-		var err error
-		if c := in.contacts[address]; c != nil {
-			err = c.err
-		}
+		err := in.exchangeErrorLocked(address)
+		// The proxy of a dead instance closes the connection too, but does not respond to the plaintext of noteDialError.
+		respondsToPlaintext := in.rollout.outcomes[address] == outcomeMismatch
 		switch differs := peer.IsTLSMismatch(err) || t.RefusedForTLS(address); {
 		case differs && in.cfg.Engine.Certificates != nil:
-			return "Options.TLS is set here, but not at " + in.nameOf(address) + advice
+			return health.Advise("Options.TLS is set here, but not at "+in.nameOf(address), health.TLSAdvice)
 		case differs:
-			return "Options.TLS is set at " + in.nameOf(address) + ", but not here" + advice
-		case peer.MayLackTLS(err) && suspicion == "" && !in.following.ran: // a proxy for a dead instance does the same
-			suspicion = "Options.TLS is set here, and " + in.nameOf(address) + " closes the connection, as an instance without TLS may" + advice
+			return health.Advise("Options.TLS is set at "+in.nameOf(address)+", but not here", health.TLSAdvice)
+		case peer.MayLackTLS(err) && respondsToPlaintext && suspicion == "" && !in.following.ran:
+			suspicion = health.Advise("Options.TLS is set here, and "+in.nameOf(address)+" closes the connection, as an instance without TLS may", health.TLSAdvice)
 		}
 	}
 	return suspicion
 }
 
-const aloneWarning = "cluster of one: the list of Discover names only this instance, so any others do not share its locks. " +
-	"If there are others, discover a name that has a record for each"
+const aloneWarning = "cluster of one: the discovery list has only this instance, so any others do not share its locks. " +
+	"If there are others, give Discover a DNS name that has a record for each instance"
 
 // isAloneLocked reports whether the instance runs a cluster by itself, and knows of no other instance. Several such
 // clusters all look healthy.
@@ -192,10 +196,13 @@ func (in *Instance) foundingObstacleLocked() (health.Cause, string) {
 		case r.Groups != in.cfg.Engine.Groups:
 			return health.Mismatch, fmt.Sprintf("the cluster at %s has %d groups, and Options.Groups is %d: it must be the same", in.nameOf(address), r.Groups, in.cfg.Engine.Groups)
 		case in.contacts[address].listsUs:
-			return health.BadList, fmt.Sprintf("a cluster is running at %s, but may be of another deployment: its list differs, and it has the voters %s. %s",
-				in.nameOf(address), peer.Printable(abbreviate(slices.Sorted(maps.Values(r.Cluster.voters())))), health.ListAdvice)
+			return health.BadList, health.Message{
+				Problem: "a cluster is running at " + in.nameOf(address) + ", but has a different discovery list",
+				Step:    health.ListAdvice,
+				Details: "it may belong to another deployment, and has the voters " + peer.Printable(abbreviate(slices.Sorted(maps.Values(r.Cluster.voters())))),
+			}.String()
 		default:
-			return health.BadList, fmt.Sprintf("a cluster is running at %s, whose list lacks this instance. %s", in.nameOf(address), health.ListAdvice)
+			return health.BadList, health.Advise("a cluster is running at "+in.nameOf(address)+", whose discovery list lacks this instance", health.ListAdvice)
 		}
 	}
 	if warning := in.tlsWarningLocked(); warning != "" && !in.following.ran { // it does not explain a lost quorum
@@ -209,24 +216,38 @@ func (in *Instance) foundingObstacleLocked() (health.Cause, string) {
 	case in.list.changes > sampleChanges:
 		return health.BadList, in.obstacleLocked()
 	case r == nil:
-		return health.NoCluster, "every listed address must answer or leave the list, but at least this one does not: " + in.describeSilenceLocked(founder)
-	default:
-		return cause, peer.Printable(cmp.Or(r.Waiting, in.obstacleLocked(), "the instances are agreeing on it"))
+		silent := in.silentAddressesLocked()
+		if !slices.Contains(silent, founder) { // the first call to it is still under way
+			silent = append(silent, founder)
+		}
+		return health.NoCluster, in.silenceObstacleLocked(silent)
+	case r.Waiting != "":
+		return cause, peer.Printable(r.Waiting)
 	}
+	if obstacle := in.obstacleLocked(); obstacle != "" {
+		return cause, in.nameOf(in.address) + ": " + peer.Printable(obstacle)
+	}
+	return cause, "the instances are agreeing to bootstrap a new cluster"
 }
 
 // joinObstacleLocked says what an instance with Join waits for.
 func (in *Instance) joinObstacleLocked() (health.Cause, string) {
 	if in.following.quiet(in.Uptime()) < in.silenceLimit() {
+		if in.following.cluster == nil {
+			return health.NoLeader, "no running cluster has responded yet"
+		}
 		return health.NoLeader, "the voters may be electing a leader"
 	}
-	silent := ""
 	for _, address := range in.list.addresses {
-		if r, c := in.reportFromLocked(address), in.contacts[address]; r != nil && r.Waiting != "" {
+		if r := in.reportFromLocked(address); r != nil && r.Waiting != "" {
 			return health.NoCluster, peer.Printable(r.Waiting)
-		} else if r == nil && c != nil && c.err != nil && silent == "" {
-			silent = ". No answer from " + in.describeSilenceLocked(address)
 		}
 	}
-	return health.NoFounder, "Join is set, so this instance founds none. " + health.JoinAdvice + silent
+	m := health.Message{Problem: "no running cluster responds"}
+	if silent := in.silentAddressesLocked(); len(silent) > 0 {
+		m = in.describeSilenceLocked(silent)
+	}
+	m.Problem += ". Join is set, so this instance does not bootstrap a new cluster"
+	m.Step = cmp.Or(m.Step, health.JoinAdvice)
+	return health.NoFounder, m.String()
 }

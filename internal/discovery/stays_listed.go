@@ -51,7 +51,8 @@ func (in *Instance) doubtStaysListedLocked(p *resumption) string {
 	case e.NetNamespace == 0:
 		return unknownNamespace
 	case in.listing == nil || in.listing.Since > p.LeaseClock:
-		return "Options.StaysListed does not apply: the address may have left the list, or a former process has called Shutdown or lacked the option"
+		return "Options.StaysListed does not apply: nothing shows that the address stayed listed. That is normal after Shutdown, " +
+			"and at the first restart with the option. Otherwise check that the discovery list keeps the address of a crashed process"
 	case p.LeaseClock-in.listing.Since < in.list.answerAge():
 		return fmt.Sprintf("Options.StaysListed does not apply: the instance had been listed for less than %v, so a cached answer may have lacked it", in.list.answerAge())
 	}

@@ -115,7 +115,7 @@ func (in *Instance) knownRows() (rows []Row) {
 		if contact := in.contacts[address]; r != nil {
 			row.Zone, row.Level = r.Zone, r.Level
 		} else if contact != nil && contact.err != nil {
-			row.Error = contact.err.Error()
+			row.Error = describeExchangeError(contact.err)
 		}
 		rows = append(rows, row)
 	}

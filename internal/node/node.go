@@ -137,7 +137,7 @@ func (n *Node) Diagnose() (locktype.Status, health.Report) {
 	}
 	s.SchedulingDelay = n.manager.Scheduling.Delays().Median()
 	if delay := n.manager.Scheduling.SustainedDelay(); delay > 0 {
-		s.Warnings = append(s.Warnings, fmt.Sprintf("this process is starved of CPU: its goroutines wait %v to run", proc.RoundForDisplay(delay)))
+		s.Warnings = append(s.Warnings, fmt.Sprintf("this process is starved of CPU: its goroutines wait %v to run. Give it more CPU, or less load", proc.RoundForDisplay(delay)))
 	}
 	s.Warnings = append(s.Warnings, n.warnings.list()...)
 	n.fastTier.AddStatus(&s)

@@ -54,7 +54,7 @@ func (d *deployment) installAfterWrongImage() {
 func (d *deployment) applyAndGetStuck() {
 	d.Helper()
 	d.apply(d.manifest())
-	d.await("the new pod says what it waits for", func() bool { return d.logged("every listed address must answer") > 0 })
+	d.await("the new pod says what it waits for", func() bool { return d.logged("every address in the discovery list must respond") > 0 })
 	require.Zero(d, d.logged("the migration runs"))
 }
 

@@ -16,16 +16,35 @@ import (
 // This file words the advice. A node cannot tell a stopped replica from one that it cannot reach, so each step that could
 // destroy data or start a second cluster comes with its condition.
 
-// These end the descriptions of obstacles, since an error or a log record has no next step.
+// These steps are part of the descriptions of obstacles, so that the errors of calls have them too.
 const (
-	ListAdvice = "A cached answer should expire soon. Otherwise the list must name all instances, not a sample"
-	JoinAdvice = "If there is no cluster yet, or most of its voters have ended, start one instance without Join"
-	TLSAdvice  = "The two cannot share a cluster, so a rolling update cannot turn TLS on or off: " +
-		"undo it, or stop all instances and then start them with the same setting"
+	ListAdvice = "Allow 30 s for DNS caches to expire. Then check that the discovery list has every running instance, not a sample"
+	JoinAdvice = restartAdvice + ". If there is no cluster yet, or most of its voters have stopped for good, " +
+		"make sure that no instance runs outside the discovery list. Then start one instance without Join"
+	TLSAdvice = "Undo the update, or stop all instances and then start them with the same setting. A rolling update cannot turn TLS on or off"
+	DirAdvice = "Give the instance a writable Dir or temporary directory with free space. It retries by itself"
 )
 
-// NextStep returns what the operator should do, or "" if the summary says all.
+const (
+	restartAdvice = "Restart instances that have crashed or hang, and check the network"
+	keepListed    = "Never force-delete a pod or remove it from DNS until you know that it has stopped."
+)
+
+// NextStep returns what the operator should do, or "" if there is nothing to do.
 func (r Report) NextStep() string {
+	step := Parse(r.Summary).Step
+	switch {
+	case step == "", r.deployment == raft.AsClient: // a client repeats the summary of a replica, whose step applies there
+		return r.stepForCause()
+	case r.Level == locktype.HealthStarting && r.Cause == NoFounder: // it may not have reached the running cluster yet
+		return r.stepForCause()
+	case r.Level == locktype.HealthNoMajority && r.Cause == BadList:
+		return step + ". " + keepListed
+	}
+	return step + "."
+}
+
+func (r Report) stepForCause() string {
 	switch d := r.deployment; r.Cause {
 	case None, Joining, NotAdded:
 		return ""
@@ -45,7 +64,7 @@ func (r Report) NextStep() string {
 		return "Repair this replica's disk or volume, and keep its directory. The replica recovers by itself when the write completes. " +
 			"The others may still have a quorum."
 	case CannotHost:
-		return "Give this instance a writable Dir or temporary directory with free space. It retries by itself."
+		return DirAdvice + "."
 	case Mismatch:
 		return "Give all instances the same Options.Groups and the same use of TLS, or undo the update that has changed them."
 	}
@@ -53,7 +72,6 @@ func (r Report) NextStep() string {
 }
 
 func (r Report) stepWithoutQuorum() string {
-	const keepListed = " Never take an address off that list while its process may be running: in Kubernetes, delete a pod without --force."
 	switch {
 	case r.Level == locktype.HealthStarting:
 		return "Wait: instances find each other within seconds, or half a minute behind a DNS cache."
@@ -61,14 +79,13 @@ func (r Report) stepWithoutQuorum() string {
 		return "This process is a client, and reconnects by itself. Open the dashboard of a replica. If that has no quorum either, " +
 			"follow its next step. Otherwise check the network from here to the replicas, and this client's addresses and credentials."
 	case r.Cause == NoLeader:
-		return "A Raft election may be under way, which takes a few seconds. If this lasts, check the network, CPU and disks of the voters."
+		return "Wait a few seconds: a Raft election may be under way. If this lasts, check the network, CPU and disks of the voters."
 	case r.Cause == BadList:
-		return "Check the name that Discover looks up, and the name server. Its list must have every running instance, ready or not." + keepListed
+		return "Check the name that Discover looks up, and the DNS server. The discovery list must have every running instance, ready or not. " + keepListed
 	case r.Cause == NoFounder:
-		return "Check the network to the other instances, and make sure that those which the list lacks have ended. " + JoinAdvice + "."
+		return JoinAdvice + "."
 	case r.deployment == raft.WithDiscover:
-		return "Restart instances that have crashed or hang, and check the network to the others. The instances recover by themselves once a " +
-			"majority of the voters answers, or once Discover lists all running instances and no others, which a DNS cache can delay by 30 s." + keepListed
+		return restartAdvice + ". " + keepListed
 	}
 	step := "Start the unreachable replicas again, and keep their directories. If they are running, check the network: they may have a " +
 		"quorum without this replica. "
@@ -82,7 +99,8 @@ func stepForMissingVoters(d raft.Deployment) string {
 	const ifRunning = " If one is running, check its network, CPU and disk."
 	switch d {
 	case raft.WithDiscover:
-		return "Restart or replace the unreachable instances: a free instance takes over a lost vote automatically." + ifRunning
+		return "Restart instances that have crashed, or add an instance: it takes over a lost vote automatically. " +
+			"If an unreachable instance is running, check its network, CPU and disk."
 	case raft.WithPeers:
 		return "Start the unreachable replicas again. One whose disk is lost heals if you start it with an empty directory." + ifRunning
 	case raft.WithMembers:
@@ -125,7 +143,8 @@ func recoveryAdvice(lost *raft.LostQuorum) string {
 	if *lost != (raft.LostQuorum{}) {
 		step = peer.Printable("run `"+errs.BackupCommand(lost.Dir)+"` "+where) + " (or on the survivor with the newest log)"
 	}
-	return "Start the replicas that still have their disks. If most disks are permanently lost, stop all replicas, " + step +
+	return "Start the replicas that still have their disks, and check the network to them. " +
+		"If most disks are permanently lost, stop all replicas, " + step +
 		", set the old directories aside, and start all replicas with the same backup file as Options.Restore (QUORUMLOCK_RESTORE) and a new " +
 		"Options.Cluster (QUORUMLOCK_CLUSTER). Leave out Options.Join (QUORUMLOCK_JOIN). With neither a disk nor a backup, " +
 		"wait for the longest session TTL and start without Options.Restore; the record of which scheduled job ticks were claimed is then lost: " +

@@ -81,7 +81,7 @@ func Assess(o Observation) (r Report) {
 }
 
 // NoReplicaText is the summary of a client that has heard no reason for an outage.
-const NoReplicaText = "no replica answers this client"
+const NoReplicaText = "no replica responds to this client"
 
 // assessClient goes by silence alone, since a client does not know the voters.
 func assessClient(o *Observation) (r Report) {

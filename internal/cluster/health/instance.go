@@ -45,17 +45,29 @@ type Obstacle struct {
 	Text  string
 }
 
+// withDefaultDetails adds details to a description that has none.
+func (o Obstacle) withDefaultDetails(details string) Obstacle {
+	m := Parse(o.Text)
+	m.Details = cmp.Or(m.Details, details)
+	return Obstacle{o.Cause, m.String()}
+}
+
+// DescribeHostFailure says why the last replica of this instance has failed.
+func DescribeHostFailure(err error) string {
+	return Advise("this instance's last replica has failed: "+peer.Printable(err.Error()), DirAdvice)
+}
+
 // Wait returns what the instance waits for before it can take locks.
 func (in *Instance) Wait() Obstacle {
 	switch {
 	case in.Withheld.Cause != None:
 		return in.Withheld
 	case in.Leader == "" && in.Ran:
-		return Obstacle{in.Founding.Cause, "no leader answers, and no new cluster can be founded yet: " + in.Founding.Text}
+		return in.Founding.withDefaultDetails("no leader responds, and no new cluster can be bootstrapped yet")
 	case in.Leader == "" && in.Proposed:
 		return Obstacle{GracePeriod, "a new cluster is starting"}
 	case in.Leader == "":
-		return Obstacle{in.Founding.Cause, "looking for a cluster, and none can be founded yet: " + in.Founding.Text}
+		return in.Founding.withDefaultDetails("this instance is looking for a cluster, and none can be bootstrapped yet")
 	case !in.Ran && in.Alone:
 		return Obstacle{GracePeriod, describeGrace("its first", in.Grace) + ". " + devAdvice}
 	case !in.Ran:
@@ -65,9 +77,9 @@ func (in *Instance) Wait() Obstacle {
 	case in.Hosting:
 		return Obstacle{Joining, "catching up with " + in.Leader}
 	case in.HostErr != nil:
-		return Obstacle{CannotHost, peer.Printable("this instance is needed as a voter, but its replica has failed: " + in.HostErr.Error())}
+		return Obstacle{CannotHost, DescribeHostFailure(in.HostErr)}.withDefaultDetails("this instance is needed as a voter")
 	}
-	return Obstacle{Joining, fmt.Sprintf("waiting for the leader at %s, whose list must name this instance", in.Leader)}
+	return Obstacle{Joining, fmt.Sprintf("waiting for the leader at %s, whose discovery list must include this instance", in.Leader)}
 }
 
 func (in *Instance) assess(o *Observation) Report {
@@ -107,6 +119,6 @@ func (in *Instance) assessCluster(client Report) Report {
 		return Report{Health: *h, Cause: Joining}
 	}
 	r := Report{Health: *in.Reported}
-	r.set(locktype.HealthNoMajority, NoLeader, "the leader reports: "+r.Summary)
+	r.set(locktype.HealthNoMajority, NoLeader, cmp.Or(in.Leader, "the leader")+" reports: "+r.Summary)
 	return r
 }

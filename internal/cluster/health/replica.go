@@ -2,8 +2,10 @@ package health
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
@@ -50,14 +52,16 @@ func (p *Replica) assess(o *Observation) Report {
 	case !knowsVoters && p.Wait == nil:
 		r.set(locktype.HealthStarting, NotAdded, p.describeNotAdded())
 	case !knowsVoters && p.Lost != nil:
-		r.set(locktype.HealthNoMajority, DisksLost, p.Wait.Reason+", but too few voters respond. "+recoveryAdvice(p.Lost))
+		r.set(locktype.HealthNoMajority, DisksLost, Message{"too few voters respond", recoveryAdvice(p.Lost), p.Wait.Reason}.String())
 	case !knowsVoters && p.Wait.Lost != nil:
-		r.set(locktype.HealthNoMajority, DisksLost, p.Wait.Reason+". "+recoveryAdvice(p.Wait.Lost))
+		r.set(locktype.HealthNoMajority, DisksLost, Advise(p.Wait.Reason, recoveryAdvice(p.Wait.Lost)))
 	case !knowsVoters:
 		r.set(locktype.HealthStarting, Joining, p.Wait.Reason)
 	case r.Level == locktype.HealthNoMajority:
 		if o.Deployment != raft.WithDiscover && slices.ContainsFunc(r.Replicas, hasLostDisk) {
-			r.set(r.Level, DisksLost, r.Summary+". "+recoveryAdvice(&raft.LostQuorum{Dir: p.Dir}))
+			m := Parse(r.Summary)
+			m.Step = recoveryAdvice(&raft.LostQuorum{Dir: p.Dir})
+			r.set(r.Level, DisksLost, m.String())
 		}
 	case p.Wait != nil:
 		r.set(locktype.HealthStarting, Joining, p.Wait.Reason+"; "+r.Summary)
@@ -83,7 +87,7 @@ func (p *Replica) assessQuorum(o *Observation) Report {
 	case len(lost) > tolerated:
 		r.Level, r.Cause, r.Since, suffix = locktype.HealthNoMajority, QuorumLost, lost[tolerated].LastContact, ""
 	case leaderless:
-		r.Level, r.Cause, r.Since, suffix = locktype.HealthNoMajority, NoLeader, o.Now.Add(-silence), ", but no leader answers"
+		r.Level, r.Cause, r.Since, suffix = locktype.HealthNoMajority, NoLeader, o.Now.Add(-silence), ", but no leader responds"
 	case len(lost) == 0:
 		r.Level = locktype.HealthOK
 	case r.Spare > 0:
@@ -91,11 +95,34 @@ func (p *Replica) assessQuorum(o *Observation) Report {
 	default:
 		r.Level, r.Cause, r.Since = locktype.HealthCritical, VotersMissing, lost[tolerated-1].LastContact
 	}
-	r.Summary = fmt.Sprintf("%d of %d voters reachable%s", r.Reachable, r.Voters, suffix)
-	for _, v := range lost {
-		r.Summary += "; " + p.describeLost(v, o.Now)
-	}
+	count := fmt.Sprintf("%d of %d voters reachable%s", r.Reachable, r.Voters, suffix)
+	r.Summary = p.describeVoters(lost, count, o.Now).String()
 	return r
+}
+
+// describeVoters names the lost voters first, and then gives the count of the reachable voters.
+func (p *Replica) describeVoters(lost []locktype.ReplicaHealth, count string, now time.Time) Message {
+	var silent, problems, details []string
+	for _, v := range lost {
+		if p.isKnownToRun(v) {
+			problems = append(problems, p.describeLost(v, now))
+			continue
+		}
+		silent = append(silent, p.nameOf(v))
+		details = append(details, p.describeLost(v, now))
+	}
+	if len(silent) > 0 {
+		slices.Sort(silent)
+		problems = slices.Insert(problems, 0, DescribeSilence(silent))
+	}
+	problems = append(problems, count)
+	return Message{Problem: strings.Join(problems, "; "), Details: strings.Join(details, "; ")}
+}
+
+// isKnownToRun reports whether the error of a lost voter shows that its process runs, and so is the problem itself.
+func (p *Replica) isKnownToRun(v locktype.ReplicaHealth) bool {
+	isDialError := errors.Is(v.Err, p.Contacts[v.ID].Err) // Voters replaces that error for a voter that is slow or stalled
+	return !isDialError || peer.IsRejected(v.Err)
 }
 
 func describeSpare(spare int) string {
@@ -108,11 +135,16 @@ func describeSpare(spare int) string {
 	return fmt.Sprintf(", the cluster tolerates %d more failures", spare)
 }
 
-func (p *Replica) describeLost(v locktype.ReplicaHealth, now time.Time) string {
-	text := fmt.Sprintf("replica %d at %s", v.ID, peer.Printable(v.Address))
+func (p *Replica) nameOf(v locktype.ReplicaHealth) string {
+	name := fmt.Sprintf("replica %d at %s", v.ID, peer.Printable(v.Address))
 	if p.NameOf != nil {
-		text = cmp.Or(p.NameOf(v.ID), text)
+		return cmp.Or(p.NameOf(v.ID), name)
 	}
+	return name
+}
+
+func (p *Replica) describeLost(v locktype.ReplicaHealth, now time.Time) string {
+	text := p.nameOf(v)
 	switch ago := now.Sub(v.LastContact).Round(time.Second); {
 	case v.LastContact.IsZero() && v.Err == nil:
 		text += " not seen yet"
@@ -125,7 +157,8 @@ func (p *Replica) describeLost(v locktype.ReplicaHealth, now time.Time) string {
 	return text
 }
 
-// DescribeStall describes a write to dir that hangs.
+// DescribeStall describes a write to dir that hangs. Release 6691710f matches the words before the colon, so they must
+// stay at the start of the summary.
 func DescribeStall(dir string, pending time.Duration) string {
 	return fmt.Sprintf("the disk of this replica is stalled: a write to %s has not completed for %v", dir, roundStall(pending))
 }

@@ -115,7 +115,7 @@ func TestInstanceNeverMovesToLoopback(t *testing.T) {
 		in := d.Nodes[0].Start()
 		renumber(in)
 		d.List.AnswerWith(listLoopback)
-		requireWaits(in, "the list of Discover, [127.0.0.1:7000], lacks")
+		requireWaits(in, "is missing from the discovery list [127.0.0.1:7000]")
 	})
 }
 
@@ -126,7 +126,7 @@ func TestNewClusterGrantsNothingOnceItIsUnlisted(t *testing.T) {
 		time.Sleep(10 * time.Second) // late in the grace period
 		require.Len(t, founder.Status().Voters, 1)
 		listOnly(d, d.Schedule())
-		requireWaits(founder, "lacks "+founder.Address)
+		requireWaits(founder, founder.Address+" is missing from the discovery list")
 
 		listOnly(d, founder)
 		d.AwaitHealthy(foundingTime + 2*time.Second)
@@ -140,7 +140,7 @@ func TestLoopbackAnswerNeedsToBeConfirmed(t *testing.T) {
 		in := d.Nodes[0].Start()
 		time.Sleep(5 * time.Second)
 		d.List.AnswerWith(func(*testcluster.Node) ([]string, error) { return nil, nil })
-		requireWaits(in, "the list of Discover is empty")
+		requireWaits(in, "the discovery list is empty")
 	})
 }
 

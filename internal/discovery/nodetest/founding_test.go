@@ -182,7 +182,7 @@ func TestDirectoryThatComesBackDoesNotServe(t *testing.T) {
 		back := d.Schedule()
 		back.Options.Dir = former.Options.Dir
 		heal := d.Partition(back)
-		requireWaits(back.Start(), "every listed address must answer")
+		requireWaits(back.Start(), "every address in the discovery list must respond")
 		heal()
 		d.AwaitHealthy(15 * time.Second)
 		_, err := back.TryAcquire(testenv.Within(t, time.Minute), "name")
@@ -203,7 +203,7 @@ func TestBadListFoundsNothing(t *testing.T) {
 		"publishNotReadyAddresses": func(*testcluster.Cluster, *testcluster.Node, int) ([]string, error) {
 			return []string{"198.18.9.9:7000"}, nil
 		},
-		"must answer or leave the list": func(d *testcluster.Cluster, _ *testcluster.Node, _ int) ([]string, error) {
+		"must respond": func(d *testcluster.Cluster, _ *testcluster.Node, _ int) ([]string, error) {
 			return append(d.List.At(time.Now()), "198.18.9.9:7000"), nil
 		},
 		"not a sample": func(d *testcluster.Cluster, in *testcluster.Node, call int) ([]string, error) {
@@ -237,7 +237,7 @@ func TestStaleListGivesNoSecondCluster(t *testing.T) {
 			d := testcluster.New(t, testcluster.Discover(5)).Up()
 			cut := d.Running()[:2]
 			d.Partition(cut...)
-			requireWaits(cut[0], "every listed address must answer")
+			requireWaits(cut[0], "every address in the discovery list must respond")
 		})
 	})
 	t.Run("the answer goes back in time", func(t *testing.T) {
@@ -251,7 +251,7 @@ func TestStaleListGivesNoSecondCluster(t *testing.T) {
 				}
 				return d.List.At(time.Now()), nil
 			})
-			requireWaits(first, "every listed address must answer")
+			requireWaits(first, "every address in the discovery list must respond")
 		})
 	})
 	t.Run("the running voters are dropped from the list", func(t *testing.T) {
@@ -277,7 +277,7 @@ func TestStaleListGivesNoSecondCluster(t *testing.T) {
 				return d.List.At(time.Now()), nil
 			})
 			d.Crash(restarted)
-			requireWaits(reboot(restarted).Start(), "lacks the instance at")
+			requireWaits(reboot(restarted).Start(), "is running, but is missing")
 		})
 	})
 }
@@ -343,9 +343,9 @@ func TestLongOutageEndsWithOneFounding(t *testing.T) {
 		d.Crash(lost...)
 		time.Sleep(5 * time.Second)
 		for _, in := range d.Running()[1:] { // a voter, and an instance that hosts no replica
-			requireWaits(in, "every listed address must answer")
+			requireWaits(in, "every address in the discovery list must respond")
 			require.Equal(t, 2, in.Status().Health.Reachable)
-			require.ErrorContains(t, in.Admin().CheckQuorum(testenv.Within(t, time.Second))[0], "every listed address must answer")
+			require.ErrorContains(t, in.Admin().CheckQuorum(testenv.Within(t, time.Second))[0], "every address in the discovery list must respond")
 		}
 
 		reboot(lost[0]).Start()

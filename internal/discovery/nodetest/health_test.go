@@ -40,12 +40,12 @@ func TestHealthThroughAnOutage(t *testing.T) {
 		added := d.Add(1)[0]
 		require.Equal(t, quorumlock.HealthStarting, diagnose(added).Level)
 		for _, in := range []*testcluster.Node{added, survivor} {
-			in.AwaitSummary(quorumlock.HealthNoMajority, "must answer or leave the list")
+			in.AwaitSummary(quorumlock.HealthNoMajority, "must respond")
 			require.Contains(t, diagnose(in).NextStep(), "Restart instances that have crashed")
 		}
 		for _, lock := range []string{"a", "fast/a"} {
 			_, err := survivor.Acquire(testenv.Within(t, 3*time.Second), lock)
-			require.ErrorContains(t, err, "must answer or leave the list", lock)
+			require.ErrorContains(t, err, "must respond", lock)
 		}
 
 		d.Delete(lost...)
@@ -78,5 +78,33 @@ func TestInstancesThatWereNeverReadyLogTheNextStep(t *testing.T) {
 			require.Equal(t, health.Mismatch, diagnose(in).Cause)
 			require.Contains(t, logs[i].String(), `next_step="Give all instances the same Options.Groups`)
 		}
+	})
+}
+
+// The founder is the lowest address, and only the founder calls every instance.
+func TestEverySurvivorNamesTheSilentInstancesFirst(t *testing.T) {
+	for _, position := range []int{0, 2} {
+		synctest.Test(t, func(t *testing.T) {
+			d := testcluster.New(t, testcluster.Discover(3), func(o *quorumlock.Options) { o.Host = "web" }).Up()
+			survivor := d.Nodes[position]
+			lost := d.Except(survivor)
+			d.Crash(lost...)
+			problem := fmt.Sprintf("web (%s) and web (%s) do not respond. ", lost[0].Address, lost[1].Address)
+			survivor.AwaitSummary(quorumlock.HealthNoMajority, problem)
+			_, err := survivor.Acquire(testenv.Within(t, 3*time.Second), "a")
+			require.ErrorContains(t, err, "quorumlock: no quorum: "+problem)
+			_, body := pollProbe(survivor, 0)
+			require.Contains(t, body, "no majority: "+problem+"Next step: Restart instances")
+			require.NotContains(t, body, "majority of the voters", "a restarted replica may not resume")
+		})
+	}
+}
+
+func TestFirstInstanceWithJoinSuspectsNoElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		in := testcluster.New(t, testcluster.Discover(0), func(o *quorumlock.Options) { o.Join = true }).Add(1)[0]
+		in.AwaitSummary(quorumlock.HealthStarting, "no running cluster has responded yet")
+		in.AwaitSummary(quorumlock.HealthNoMajority, "Join is set")
+		require.Contains(t, diagnose(in).NextStep(), "start one instance without Join")
 	})
 }

@@ -74,3 +74,22 @@ func TestTurnTLSOnBesideAnInstanceThatOnlyCloses(t *testing.T) {
 		require.Contains(t, requireProbeFails(d.Add(1)[0], probeWait), old.Address+" closes the connection, as an instance without TLS may")
 	})
 }
+
+func TestProxyOfADeadInstanceIsNoTLSMismatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(0))
+		dead := d.Schedule()
+		listener, err := dead.Host.Listen(dead.Address)
+		require.NoError(t, err)
+		defer func() { _ = listener.Close() }()
+		go func() {
+			for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+				_ = conn.Close()
+			}
+		}()
+		d.Configure = withNewAuthority(t)
+		in := d.Add(1)[0]
+		require.Contains(t, requireProbeFails(in, 15*time.Second), "no majority: "+dead.Address+" does not respond. Next step: Restart")
+		require.NotContains(t, in.Warnings(), "Options.TLS")
+	})
+}

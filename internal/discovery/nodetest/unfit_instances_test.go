@@ -67,7 +67,7 @@ func TestRollbackToALowerFeatureLevel(t *testing.T) {
 		for _, in := range newer {
 			older := d.Add(1)[0]
 			require.NoError(t, older.Ready(testenv.Within(t, 5*time.Second)))
-			require.Contains(t, strings.Join(older.Status().Warnings, "\n"), "cannot host a replica: its release supports feature level")
+			require.Contains(t, strings.Join(older.Status().Warnings, "\n"), "cannot host a replica. Next step: Upgrade it. Details: its release supports feature level")
 			d.Terminate(in)
 		}
 		awaitNewCluster(d, old, 30*time.Second)

@@ -74,7 +74,7 @@ func TestNoFoundingBesideADelistedCluster(t *testing.T) {
 
 				splitList(d, added, testcluster.Addresses(old), c.err)
 				defer time.AfterFunc(c.cachedFor, func() { listOnly(d, added...) }).Stop()
-				requireWaits(added[0], "lacks the instance at "+discovery.NameAt(old.Address))
+				requireWaits(added[0], discovery.NameAt(old.Address)+" is running, but is missing")
 				requireHeld()
 				d.Terminate(old)
 				d.AwaitHealthy(foundingTime + 5*time.Second)
@@ -100,7 +100,7 @@ func TestFoundingEndsIfAnyInstanceReachesTheOldCluster(t *testing.T) {
 			return nil
 		})
 		heal()
-		requireWaits(added[0], "lacks the instance at "+discovery.NameAt(old.Address))
+		requireWaits(added[0], discovery.NameAt(old.Address)+" is running, but is missing")
 	})
 }
 
@@ -136,7 +136,7 @@ func TestUnlistedClusterStopsForItsSuccessor(t *testing.T) {
 		for _, hold := range holds {
 			require.ErrorIs(t, hold.Err(), quorumlock.ErrLost)
 		}
-		requireWaits(d.Running()[0], "lacks "+d.Running()[0].Address)
+		requireWaits(d.Running()[0], d.Running()[0].Address+" is missing from the discovery list")
 		d.List.AnswerWith(nil)
 		d.AwaitHealthy(15 * time.Second)
 		requireHeld()

@@ -124,9 +124,11 @@ func TestHealth(t *testing.T) {
 
 		testenv.Eventually(t, "the client is told too", func() bool {
 			s := client.Status()
-			return !s.Ready && strings.Contains(s.Health.Summary, "2 of 5 voters reachable; ")
+			return !s.Ready && strings.Contains(s.Health.Summary, "2 of 5 voters reachable. Details: ")
 		})
-		testenv.Eventually(t, "it is in the client's log", func() bool { return told.Has("level=WARN", "nothing can be locked", "2 of 5 voters reachable; ") })
+		testenv.Eventually(t, "it is in the client's log", func() bool {
+			return told.Has("level=WARN", "nothing can be locked", "2 of 5 voters reachable. Details: ")
+		})
 		_, err = client.Acquire(testenv.Shortly(t, time.Second), "free")
 		missing := new(quorumlock.NoQuorumError)
 		require.ErrorAs(t, err, &missing)

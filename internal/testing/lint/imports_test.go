@@ -65,7 +65,7 @@ var mayImport = map[string][]string{
 	"election":               {"internal/pkg/backoff", "internal/pkg/check", "internal/pkg/cron", "internal/pkg/proc", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
 	"dashboard":              {".", "dashboard/api", "sessions", "fencing", "internal/typed", "internal/node", "internal/protocol", "internal/engine/raft", "internal/cluster/health", "internal/pkg/cron"},
 	"dashboard/...":          {}, // programs that read the JSON link no Raft
-	"cmd/...":                {"internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed"},
+	"cmd/...":                {"internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed", "internal/cluster/health"},
 	"adapters/...":           {".", "fencing", "adapters/internal/...", "locktest"},
 	"adapters/internal/once": {".", "internal/node", "internal/pkg/check", "internal/pkg/cron"},
 	"adapters/redistier":     {".", "fencing", "internal/boottime", "internal/holdctx"},

@@ -112,7 +112,7 @@ func TestStarvedLeaderHandsOver(t *testing.T) {
 		leader, _ := x.leader()
 		require.EqualValues(t, 4, leader, "the only fast one")
 		require.Equal(t, busyDelay, x.nodes[1].Status().SchedulingDelay)
-		require.Equal(t, "this process is starved of CPU: its goroutines wait 80ms to run", x.warnings(1))
+		require.Equal(t, "this process is starved of CPU: its goroutines wait 80ms to run. Give it more CPU, or less load", x.warnings(1))
 		require.Empty(t, x.warnings(4))
 		require.Contains(t, x.logs[1].String(), `starved of CPU: bound its busy goroutines, or give it more CPU" delay=80ms`)
 
@@ -325,7 +325,7 @@ func TestStarvedClientSaysSo(t *testing.T) {
 		defer client.Close()
 		l.Way.SetFaults(lab.Faults{})
 		simtest.Elapse(2 * reaction)
-		require.Contains(t, client.Status().Warnings, "this process is starved of CPU: its goroutines wait 650ms to run")
+		require.Contains(t, client.Status().Warnings, "this process is starved of CPU: its goroutines wait 650ms to run. Give it more CPU, or less load")
 	})
 }
 

@@ -1,0 +1,69 @@
+package discovery
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+)
+
+// This file describes the listed addresses from which an instance has no report. No decision depends on it.
+
+// A wrongResponse is the failure of an exchange with a process that does respond.
+type wrongResponse struct{ error }
+
+// silentAddressesLocked returns the listed addresses at which the latest exchange has failed. Only the founder calls
+// every address, so a missing report alone shows nothing.
+func (in *Instance) silentAddressesLocked() []string {
+	return slices.DeleteFunc(slices.Clone(in.list.addresses), func(address string) bool {
+		return address == in.address || in.exchangeErrorLocked(address) == nil
+	})
+}
+
+func (in *Instance) exchangeErrorLocked(address string) error {
+	if c := in.contacts[address]; c != nil {
+		return c.err
+	}
+	return nil
+}
+
+// describeSilenceLocked says why there is no report from the addresses. There must be at least one.
+func (in *Instance) describeSilenceLocked(addresses []string) health.Message {
+	var names []string
+	for _, address := range addresses {
+		name, err := in.nameOf(address), in.exchangeErrorLocked(address)
+		if peer.IsRejected(err) || errors.As(err, new(wrongResponse)) { // a restart would not help
+			return health.Message{
+				Problem: name + " responds with an error: " + peer.Printable(err.Error()),
+				Step:    "If this lasts, compare the options, certificates and discovery lists of the instances",
+			}
+		}
+		names = append(names, name)
+	}
+	m := health.Message{Problem: health.DescribeSilence(names)}
+	if err := in.exchangeErrorLocked(addresses[0]); err != nil {
+		m.Details = peer.Printable(names[0] + ": " + describeExchangeError(err) + listenHint(addresses[0], err))
+	}
+	return m
+}
+
+// silenceObstacleLocked says that a founding waits for the addresses. It does not mention that they could leave the
+// list instead: an operator who unlists a running instance risks a second cluster.
+func (in *Instance) silenceObstacleLocked(addresses []string) string {
+	const rule = "to bootstrap a new cluster, every address in the discovery list must respond"
+	m := in.describeSilenceLocked(addresses)
+	if m.Details == "" {
+		m.Details = rule
+	} else {
+		m.Details = rule + "; " + m.Details
+	}
+	return m.String()
+}
+
+func describeExchangeError(err error) string {
+	if peer.MayLackTLS(err) {
+		return "it accepts the connection and closes it, like the proxy of a stopped instance, or an old release without TLS"
+	}
+	return err.Error()
+}
