@@ -16,8 +16,8 @@ import (
 func awaitRedBanner(t *testing.T, h http.Handler, heading, step string) {
 	t.Helper()
 	testenv.Eventually(t, heading+": "+step, func() bool {
-		_, rest, _ := strings.Cut(get(h, "/").Body.String(), `<p class="health bad" id="health"`)
-		banner, _, _ := strings.Cut(rest, "</p>")
+		_, rest, _ := strings.Cut(get(h, "/").Body.String(), `<div class="health bad" id="health"`)
+		banner, _, _ := strings.Cut(rest, "</div>")
 		return strings.Contains(banner, "<strong>"+heading+"</strong>") && strings.Contains(banner, "<b>Next step:</b> "+step)
 	})
 }

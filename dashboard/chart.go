@@ -27,13 +27,17 @@ type chart struct {
 func (c chart) Area() string { return fmt.Sprintf("%sV%dH0Z", c.Line, chartHeight) }
 
 // charts returns the charts of the recorded samples, which cover up to one hour, and the start time of the first
-// sample. It returns no charts if there are no samples yet.
-func (h *history) charts() (all []chart, latency latencyChart, start time.Time) {
+// sample. It returns no charts if there are no samples yet. waiters is what the rest of the page shows, or nil.
+func (h *history) charts(waiters *waiterCounts) (all []chart, latency latencyChart, start time.Time) {
 	h.mu.Lock()
 	samples := slices.Clone(h.samples)
 	h.mu.Unlock()
 	if len(samples) == 0 {
 		return nil, latency, start
+	}
+	if waiters != nil { // the maximum must not be below the headline
+		last := &samples[len(samples)-1]
+		last.peakWaiters = max(last.peakWaiters, waiters.Total())
 	}
 	add := func(title string, value func(s sample) float64) *chart {
 		values := make([]float64, len(samples))
@@ -45,7 +49,10 @@ func (h *history) charts() (all []chart, latency latencyChart, start time.Time) 
 		return &all[len(all)-1]
 	}
 	add("Grants/s", func(s sample) float64 { return float64(s.grants) / s.duration.Seconds() })
-	add("Waiters", func(s sample) float64 { return float64(s.peakWaiters) })
+	waiterChart := add("Waiters", func(s sample) float64 { return float64(s.peakWaiters) })
+	if waiters != nil { // a sample is the peak of a past interval, and omits the fast tier
+		waiterChart.Headline = strconv.Itoa(waiters.Total())
+	}
 	// Contention is the share of a sample's acquires that had to queue. The divisor keeps it at or below 100%.
 	add("Contention", func(s sample) float64 {
 		return 100 * float64(s.queuedAcquires) / float64(max(s.grants, s.queuedAcquires, 1))

@@ -190,11 +190,11 @@ func (h *handler) servePage(resp *responder, p page) error {
 	case hasReplica(s):
 		resp.stale, ctx = true, context.WithValue(quorumlock.AllowStale(ctx), staleKey{}, true)
 	case !pagesServedBeforeID[resp.pageName] && resp.pageName != "live": // the read would only wait for its timeout
-		why := "No quorum, and this process has no replica whose last known state it could show. Ask a replica: "
 		if inGrace {
-			why = "Nothing to show yet: "
+			return &httpError{http.StatusServiceUnavailable, "Nothing to show yet: " + s.Health.Summary + "."}
 		}
-		return &httpError{http.StatusServiceUnavailable, why + s.Health.Summary + "."}
+		return &httpError{http.StatusServiceUnavailable, "No quorum: " + health.Parse(s.Health.Summary).Problem +
+			". Ask a replica for the last known state: this process has no replica."}
 	}
 	data, err := p.load(h, ctx, resp.r)
 	if err != nil {

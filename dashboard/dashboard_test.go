@@ -390,7 +390,7 @@ func TestNoMajority(t *testing.T) {
 		require.Len(t, v.Members, 3)
 		require.Nil(t, v.Members[0].Sessions, "it cannot be known")
 		page := get(h, "/cluster").Body.String()
-		require.Contains(t, page, "No locks are granted through this process until quorum")
+		require.Contains(t, page, "This process cannot grant locks.")
 		require.Contains(t, page, "unknown")
 		testenv.Eventually(t, "the quorum is reported lost", func() bool { return all[0].Status().Health.Level == quorumlock.HealthNoMajority })
 		locks := decoded[api.Locks](t, get(h, "/locks.json"))

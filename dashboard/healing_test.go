@@ -28,9 +28,13 @@ func requireNoID(t *testing.T, h http.Handler, level quorumlock.HealthLevel, tex
 	})
 	for name := range pages {
 		var w *httptest.ResponseRecorder
-		testenv.Eventually(t, name+" says "+text, func() bool {
+		says := text
+		if name == "busiest" && level == quorumlock.HealthNoMajority { // its banner has only the problem
+			says = `<a href="cluster">See the next step</a>`
+		}
+		testenv.Eventually(t, name+" says "+says, func() bool {
 			w = get(h, "/"+name)
-			return strings.Contains(w.Body.String(), text)
+			return strings.Contains(w.Body.String(), says)
 		})
 		want := http.StatusServiceUnavailable
 		if pagesServedBeforeID[name] {

@@ -1,7 +1,9 @@
 package dashboard
 
 import (
+	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -140,5 +142,23 @@ func TestNonVoterShowsItsOwnReplica(t *testing.T) {
 		c.Crash(voter)
 		nonVoter.AwaitSummary(quorumlock.HealthNoMajority, "")
 		require.Contains(t, get(h, "/locks.json").Body.String(), "invoice", "the last known state")
+	})
+}
+
+func TestOutageBannerLeadsWithTheSilentInstances(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := namedInstances(t, 3)
+		a, b := c.Nodes[1], c.Nodes[2]
+		h := New(c.Nodes[0].Node, Options{})
+		c.Crash(a, b)
+		time.Sleep(reportsSettle)
+		text := textOf(h, "/")
+		_, banner, _ := strings.Cut(text, "No majority ")
+		banner, _, _ = strings.Cut(banner, "Details")
+		problem := fmt.Sprintf("%s (%s) and %s (%s) do not respond.", podOf(a), a.Address, podOf(b), b.Address)
+		require.True(t, strings.HasPrefix(banner, problem), banner)
+		require.Contains(t, banner, "Next step: Restart instances")
+		require.Less(t, len(strings.Fields(banner)), 60, banner)
+		require.Equal(t, 1, strings.Count(text, "to bootstrap a new cluster"), "the details appear once")
 	})
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
 const (
@@ -39,11 +38,10 @@ func (v healthView) Heading() string { return healthStyles[v.Level][1] }
 // An overviewPage is the data of the start page.
 type overviewPage struct {
 	clusterPage
-	api.Overview
+	surveyResult
 	Charts        []chart      `json:"-"`
 	Latency       latencyChart `json:"-"`
 	Since         time.Time    `json:"-"` // start of the charts
-	CanListLocks  bool         `json:"-"` // false if the replica cannot list locks, so elections and contention are unknown
 	SkipsFastTier bool         `json:"-"` // the fast tier is too large to be searched for elections
 }
 
@@ -58,19 +56,19 @@ func (h *handler) loadOverview(ctx context.Context, r *http.Request) (any, error
 	if err != nil {
 		return nil, err
 	}
-	v := overviewPage{clusterPage: h.loadCluster(ctx), Overview: api.Overview{Contended: []api.Lock{}, Blockers: []api.Blocker{}}}
+	v := overviewPage{clusterPage: h.loadCluster(ctx), surveyResult: emptySurvey("" /* partial */)}
 	v.SuccessMessage = successMessages[q.Get("done")] // the redirect after an action names it
 	for _, m := range slices.Concat(v.Members, v.Instances) {
 		v.HighestLevel = max(v.HighestLevel, m.MaxLevel)
 	}
 	// Stale reads use local state, and need no quorum.
-	v.CanListLocks = usesStaleReads(ctx) || slices.Contains([]string{"ok", "degraded", "critical"}, v.Health)
-	if v.CanListLocks {
+	canListLocks := usesStaleReads(ctx) || slices.Contains([]string{"ok", "degraded", "critical"}, v.Health)
+	if canListLocks {
 		slots := v.Slots // the survey may outlive this call
-		v.Overview = h.surveys.get(ctx, func(ctx context.Context) (api.Overview, time.Duration) { return h.survey(ctx, slots) })
+		v.surveyResult = h.surveys.get(ctx, func(ctx context.Context) (surveyResult, time.Duration) { return h.survey(ctx, slots) })
 		v.SkipsFastTier = skipsFastTier(countFast(slots))
 	}
 	v.News = h.history.recentEvents(maxEventsShown) // News is the API's name for the recent events
-	v.Charts, v.Latency, v.Since = h.history.charts()
+	v.Charts, v.Latency, v.Since = h.history.charts(v.Waiters)
 	return v, nil
 }

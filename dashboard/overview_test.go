@@ -177,7 +177,7 @@ func TestCharts(t *testing.T) {
 		p.addSampleLocked(p.sampleLocked(s, now, nil))
 		p.lastStatus, p.lastPoll = s, now
 	}
-	all, _, since := p.charts()
+	all, _, since := p.charts(nil /* waiters */)
 	require.Len(t, p.samples, maxSamples)
 	require.Equal(t, begun.Add((5000-3600)*time.Second), since)
 	var now []string

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 )
 
 //go:embed templates
@@ -67,6 +68,7 @@ var templateFuncs = template.FuncMap{
 	"minus":                 func(a, b uint64) uint64 { return a - b },
 	"previousWaitersOffset": func(from int) int { return max(from-maxWaitersShown, 0) },
 	"trimErrorPrefix":       func(cause string) string { return strings.TrimPrefix(cause, "quorumlock: ") },
+	"message":               health.Parse,
 	"columns":               columns,
 	"link":                  pageURL,
 	"pager":                 newPager,
@@ -130,6 +132,8 @@ type layoutData struct {
 	Now      time.Time
 	Cluster  healthView
 
+	KnowsLockCount bool // false on a client
+
 	CanAct  bool   // actions are enabled, so pages show their forms
 	AskUser bool   // forms ask for the user's name
 	Token   string // CSRF token
@@ -139,8 +143,9 @@ func (rs *responder) render(w io.Writer, pg page, data any) error {
 	status := rs.h.node.Status()
 	layout := layoutData{
 		Site: rs.h.opts.Title, Title: pg.title, PageName: rs.pageName, Data: data, Now: time.Now(), Cluster: healthOf(status),
-		Process: processName(status.ReplicaID, knownInstances(rs.h.node).Self),
-		CanAct:  rs.h.opts.Authorize != nil, AskUser: rs.h.opts.User == nil,
+		Process:        processName(status.ReplicaID, knownInstances(rs.h.node).Self),
+		KnowsLockCount: hasClusterStats(status),
+		CanAct:         rs.h.opts.Authorize != nil, AskUser: rs.h.opts.User == nil,
 	}
 	if pg.template != "error" && pg.template != "live" {
 		layout.JSON = pg.template + ".json"

@@ -24,9 +24,29 @@ const (
 	maxIdleFastLocks = 10_000
 )
 
+// A surveyResult is what the overview page shows of one scan.
+type surveyResult struct {
+	api.Overview
+	Waiters *waiterCounts `json:"-"` // nil unless the scan is complete
+}
+
+// waiterCounts accounts for every waiter that a scan has seen, so that the page's numbers agree with its tables.
+type waiterCounts struct {
+	Standbys       int // of elections and jobs
+	Blocked        int // all other waiters
+	ContendedLocks int // the locks that the blocked waiters wait for
+}
+
+func (c waiterCounts) Total() int { return c.Standbys + c.Blocked }
+
+// emptySurvey returns a result without locks. partial is the reason to show, if any.
+func emptySurvey(partial string) surveyResult {
+	return surveyResult{Overview: api.Overview{Contended: []api.Lock{}, Blockers: []api.Blocker{}, Partial: partial}}
+}
+
 // survey scans the locks once. slots are the partitions of the fast tier. The cost omits the wait for the first fast lock,
 // which lasts seconds if a slot's owner is dead: that is no load, and the singletons are about to move.
-func (h *handler) survey(ctx context.Context, slots []api.Slot) (_ api.Overview, cost time.Duration) {
+func (h *handler) survey(ctx context.Context, slots []api.Slot) (_ surveyResult, cost time.Duration) {
 	s, start := newSurvey(), time.Now()
 	release, err := h.acquireScanPermit(ctx)
 	if err == nil {
@@ -41,10 +61,12 @@ func (h *handler) survey(ctx context.Context, slots []api.Slot) (_ api.Overview,
 			s.add(info)
 		})
 	}
-	v := s.overview()
+	v := surveyResult{Overview: s.overview()}
 	v.ScannedAt = start
 	if err != nil {
 		v.Partial = err.Error() // the reason why the result is incomplete
+	} else {
+		v.Waiters = new(s.waiters)
 	}
 	for _, locks := range [][]api.Lock{v.Elections, v.Contended} {
 		for i := range locks {
@@ -86,6 +108,7 @@ type survey struct {
 	elections     ranking
 	electionCount int
 	longest       ranking
+	waiters       waiterCounts
 	waits         map[string]int // by session
 	blockers      map[string]*api.Blocker
 }
@@ -104,12 +127,17 @@ func (s *survey) add(info *quorumlock.LockInfo) {
 	case isElection(info):
 		s.elections.add(info)
 		s.electionCount++
+		s.waiters.Standbys += len(info.Waiters)
 	case isContended(info):
 		s.longest.add(info)
 		for _, w := range info.Waiters {
 			s.waits[w.Session.String()]++
 		}
 		addBlockers(s.blockers, info)
+		s.waiters.Blocked += len(info.Waiters)
+		s.waiters.ContendedLocks++
+	default: // a job, or a lock without waiters
+		s.waiters.Standbys += len(info.Waiters)
 	}
 }
 

@@ -4,8 +4,6 @@ import (
 	"context"
 	"sync"
 	"time"
-
-	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
 // A survey's result is reused for scanCacheFactor times its cost, but at least for a second and at most for maxScanReuse.
@@ -15,7 +13,7 @@ const (
 )
 
 // A surveyFunc runs a survey, and also returns how long it kept the node busy.
-type surveyFunc func(context.Context) (result api.Overview, cost time.Duration)
+type surveyFunc func(context.Context) (result surveyResult, cost time.Duration)
 
 // A surveyCache shares one survey among all open pages, so their number adds no load. A survey outlives the request that
 // started it. Otherwise a table that takes longer to scan than a page may wait would never be shown completely.
@@ -31,12 +29,12 @@ type surveyRun struct {
 	cancel context.CancelFunc
 
 	done    chan struct{} // closed once the fields below are set
-	result  api.Overview
+	result  surveyResult
 	expires time.Time
 }
 
 // get returns a recent result of survey. If that takes too long, it returns an older result, or one that says so.
-func (c *surveyCache) get(ctx context.Context, survey surveyFunc) api.Overview {
+func (c *surveyCache) get(ctx context.Context, survey surveyFunc) surveyResult {
 	latest, previous := c.refresh(ctx, survey)
 	ctx, cancel := context.WithTimeout(ctx, overviewQueryTimeout)
 	defer cancel()
@@ -48,7 +46,7 @@ func (c *surveyCache) get(ctx context.Context, survey surveyFunc) api.Overview {
 	if previous != nil {
 		return previous.result
 	}
-	return api.Overview{Contended: []api.Lock{}, Blockers: []api.Blocker{}, Partial: "The lock scan is still running."}
+	return emptySurvey("The lock scan is still running.")
 }
 
 // refresh starts a survey if the latest has expired, or if the quorum was lost or regained since.

@@ -22,13 +22,13 @@ func TestSlowSurveyOutlivesItsPage(t *testing.T) {
 		var c surveyCache
 		var runs atomic.Int64
 		const cost = overviewQueryTimeout * 3 / 2
-		slow := func(ctx context.Context) (api.Overview, time.Duration) {
+		slow := func(ctx context.Context) (surveyResult, time.Duration) {
 			n := int(runs.Add(1))
 			select {
 			case <-time.After(cost):
-				return api.Overview{ElectionCount: n}, cost
+				return surveyResult{Overview: api.Overview{ElectionCount: n}}, cost
 			case <-ctx.Done():
-				return api.Overview{Partial: "canceled"}, 0
+				return emptySurvey("canceled"), 0
 			}
 		}
 		start := time.Now()
@@ -100,7 +100,7 @@ func TestOldSurveyIsDated(t *testing.T) {
 		var p overviewPage
 		p.Elections, p.ScannedAt = []api.Lock{{Name: "mailer"}}, time.Now().Add(-time.Hour)
 		require.Regexp(t, `Singletons <span class="quiet">as of <time[^>]*>6\d min`, renderOverview(nodes[0], p))
-		p.Elections, p.CanListLocks = nil, true
+		p.Elections, p.Waiters = nil, new(waiterCounts)
 		require.Regexp(t, `No requests were waiting <time[^>]*>6\d min`, renderOverview(nodes[0], p))
 	})
 }

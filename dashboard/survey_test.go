@@ -106,14 +106,14 @@ func TestStandbysAreNoContention(t *testing.T) {
 		require.Equal(t, []string{"work"}, namesOf(decoded[api.Overview](t, get(h, "/cluster.json")).Contended))
 		require.Equal(t, "work", decoded[api.Locks](t, get(h, "/locks.json?order=wait")).Locks[0].Name)
 		time.Sleep(pollInterval)
-		charts, _, _ := h.history.charts()
+		charts, _, _ := h.history.charts(nil /* waiters */)
 		require.Equal(t, "Contention 33", charts[2].Title+" "+charts[2].Max, "one request has queued for three grants")
 
 		h.history.recordChange(quorumlock.Event{Kind: quorumlock.EventMissed})
 		take(t, nodes[0], "other#singleton")
 		queue(t, nodes[1], "other#singleton")
 		time.Sleep(pollInterval)
-		charts, _, _ = h.history.charts()
+		charts, _, _ = h.history.charts(nil /* waiters */)
 		require.Equal(t, "33", charts[2].Max, "nor does a standby count while the watch is out of sync")
 	})
 }

@@ -19,6 +19,7 @@ function renew(node, next) {
     return;
   }
   if (kept(node)) return;
+  if (node.id === "health-details") next.open = node.open; // the text changes, but stays open for its reader
   for (const { name } of [...node.attributes]) if (!next.hasAttribute(name)) node.removeAttribute(name);
   for (const { name, value } of next.attributes) if (node.getAttribute(name) !== value) node.setAttribute(name, value);
   let at = node.firstChild;

@@ -307,7 +307,7 @@ func TestGroups(t *testing.T) {
 			chromedp.SendKeys(form+" [name=by]", "ann"), chromedp.SendKeys(form+" [name=reason]", "spread"),
 			chromedp.Submit(form+" form"),
 		)
-		b.await("main p[role=alert], p[role=status] + p[role=status]") // of the next page: it did not work, or it is done
+		b.await("main p[role=alert], p[role=status] + #health") // of the next page: it did not work, or it is done
 		text, err = chromedp.Run(b.ctx, chromedp.TextContent("main"))
 		require.NoError(t, err)
 	}
@@ -463,12 +463,12 @@ func TestScreenshots(t *testing.T) {
 		width, height      int64
 		isLive             bool
 	}{
-		{"dashboard-cluster", "cluster", "light", 1120, 1300, false},
+		{"dashboard-cluster", "cluster", "light", 1120, 1380, false},
 		{"dashboard-locks", "locks?limit=14", "light", 1120, 800, false},
 		{"dashboard-lock", "lock?name=invoice/4712", "dark", 1120, 830, false},
 		{"dashboard-live", "live?prefix=task/", "light", 1120, 640, true},
 		{"dashboard-phone", "lock?name=invoice/4712", "dark", 390, 820, false},
-		{"dashboard-degraded", "cluster", "light", 1120, 1210, false},
+		{"dashboard-degraded", "cluster", "light", 1120, 1270, false},
 	} {
 		if s.file == "dashboard-degraded" {
 			*running = "" // that cluster is well

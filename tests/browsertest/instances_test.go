@@ -49,6 +49,10 @@ func TestInstances(t *testing.T) {
 	testenv.Eventually(t, "the quorum is lost", func() bool { return survivor.Status().Health.Level == quorumlock.HealthNoMajority })
 	b.inspect("outage", "sessions", "cluster")
 	require.Equal(t, 2, eval[int](b, `document.querySelectorAll(".members .badge.bad").length`))
+	b.run(chromedp.Click("#health-details summary"))
+	shownAt := eval[string](b, `document.querySelector(".asof time").dateTime`)
+	b.await(fmt.Sprintf(`.asof time:not([datetime=%q])`, shownAt))
+	require.True(t, eval[bool](b, `document.querySelector("#health-details").open`), "a renewal of the page must not close the details")
 
 	restarted.Wipe()
 	b.url = serveNode(t, restarted.Start())
