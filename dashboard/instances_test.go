@@ -158,7 +158,7 @@ func TestOutageBannerLeadsWithTheSilentInstances(t *testing.T) {
 		problem := fmt.Sprintf("%s (%s) and %s (%s) do not respond.", podOf(a), a.Address, podOf(b), b.Address)
 		require.True(t, strings.HasPrefix(banner, problem), banner)
 		require.Contains(t, banner, "Next step: Restart instances")
-		require.Less(t, len(strings.Fields(banner)), 60, banner)
+		require.True(t, strings.HasSuffix(banner, "until you know that it has stopped. "), "only the details follow the step: %s", banner)
 		require.Equal(t, 1, strings.Count(text, "to bootstrap a new cluster"), "the details appear once")
 	})
 }

@@ -126,9 +126,7 @@ func (h *handler) loadCluster(ctx context.Context) clusterPage {
 		err = nil
 	}
 	s, report := (*node.Node)(h.node).Diagnose()
-	warnings := slices.DeleteFunc(s.Warnings, func(w string) bool {
-		return w == s.Health.String() || strings.HasPrefix(s.Health.Summary, w) // the health says it already
-	})
+	warnings := slices.DeleteFunc(s.Warnings, func(w string) bool { return w == s.Health.String() })
 	report = report.AfterQuorumCheck(err)
 	s.Health = report.Health
 	v := api.Cluster{

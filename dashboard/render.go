@@ -69,6 +69,7 @@ var templateFuncs = template.FuncMap{
 	"previousWaitersOffset": func(from int) int { return max(from-maxWaitersShown, 0) },
 	"trimErrorPrefix":       func(cause string) string { return strings.TrimPrefix(cause, "quorumlock: ") },
 	"message":               health.Parse,
+	"otherWarnings":         health.OtherWarnings,
 	"columns":               columns,
 	"link":                  pageURL,
 	"pager":                 newPager,

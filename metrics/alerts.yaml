@@ -35,7 +35,7 @@ groups:
           severity: critical
         annotations:
           summary: Nothing can be locked in {{ $labels.job }}
-          description: No process is ready. The log and Status.Health of any of them say what it waits for. With Discover, every listed address must answer or leave the list.
+          description: No process is ready. The log and Status.Health of any of them say what it waits for. Follow "In an outage" in docs/OPERATIONS.md.
       - alert: QuorumlockClusterReplaced
         # foundings_total is 1 both before and after a restart of all instances, so this compares the times of the foundings.
         expr: |
@@ -45,8 +45,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.job }} has lost its cluster and founded a new one"
-          description: Most voters ended without a successor, and all locks were lost. Look for crashes, a missing Shutdown, or an update that stops all instances at once. The alert ends after an hour.
+          summary: "{{ $labels.job }} has lost its cluster and bootstrapped a new one"
+          description: Most voters stopped without a successor, and all locks were lost. Look for crashes, a missing Shutdown, or an update that stops all instances at once. The alert ends after an hour.
       - alert: QuorumlockCritical
         # A replica that is cut off may count former voters. The delay covers a rolling restart, in which one is always missing.
         expr: |

@@ -75,7 +75,8 @@ func TestStatusGivesTheProblemThenTheStepThenTheDetails(t *testing.T) {
 	t.Parallel()
 	seenBy := func(name string) string {
 		return serveJSON(t, map[string]any{"cluster.json": api.Cluster{InstanceName: name, Health: "no majority",
-			Detail: "c does not respond. Next step: Start it. Details: refused", NextStep: "Start it."}})
+			Detail: "c does not respond. Next step: Start it. Details: refused", NextStep: "Start it.",
+			Warnings: []string{"c does not respond. Next step: Start it"}}}) // the summary states this warning already
 	}
 	_, out, _ := tried(t, "status", "-url", seenBy("a")+","+seenBy("b"))
 	_, messages, _ := strings.Cut(out, "warning: ")

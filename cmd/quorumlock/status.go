@@ -167,7 +167,8 @@ func statusWarnings(all []replicaStatus) (lines, details []string) {
 			kind = "instance"
 		}
 		summary := health.Parse(s.Detail) // its step is also in s.NextStep
-		for i, message := range append([]string{summary.Problem}, s.Warnings...) {
+		warnings := health.OtherWarnings(s.Detail, s.Warnings)
+		for i, message := range append([]string{summary.Problem}, warnings...) {
 			key, name := message, nameOrID(s.InstanceName, s.Replica)
 			if i == 0 && (s.Health == "degraded" || s.Health == "critical") {
 				key = s.Health // replicas describe the same problem, but sampled at different times

@@ -85,7 +85,7 @@ func (r Report) stepWithoutQuorum() string {
 	case r.Cause == NoFounder:
 		return JoinAdvice + "."
 	case r.deployment == raft.WithDiscover:
-		return restartAdvice + ". " + keepListed
+		return restartAdvice + ". If a machine is dead, power it off and then remove its pods. " + keepListed
 	}
 	step := "Start the unreachable replicas again, and keep their directories. If they are running, check the network: they may have a " +
 		"quorum without this replica. "

@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -54,6 +55,12 @@ func (r Report) String() string {
 	m := Parse(r.Summary)
 	m.Step = ""
 	return string(r.Level) + ": " + m.String()
+}
+
+// OtherWarnings returns the warnings that the summary does not already state. It is for display: programs that read the
+// JSON rely on the complete list.
+func OtherWarnings(summary string, warnings []string) []string {
+	return slices.DeleteFunc(slices.Clone(warnings), func(w string) bool { return strings.HasPrefix(summary, w) })
 }
 
 // DescribeSilence says that the named processes do not respond. There must be at least one.
