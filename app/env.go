@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"os"
 	"strings"
@@ -84,7 +83,7 @@ func (env environment) value(name string) string { return typed.Value(env.litera
 // removing them would change the name, so an existing replica would fail to open or be rejected by its peers.
 func (env environment) boundName(name string) string {
 	if env.literal(name) != env.value(name) {
-		slog.Warn("quorumlock: the quotes in " + prefix + name + " are part of the name: remove them, unless a replica has already run with them")
+		warn("quorumlock: the quotes in " + prefix + name + " are part of the name: remove them, unless a replica has already run with them")
 	}
 	return env.literal(name)
 }
@@ -111,7 +110,7 @@ func (env environment) options() (o quorumlock.Options, err error) {
 		Host: env.boundName("HOST"), Cluster: env.boundName("CLUSTER"),
 	}
 	if typed.HasUnexpandedVariable(o.Cluster) { // only a warning: a cluster may already run under this name
-		slog.Warn(fmt.Sprintf("quorumlock: QUORUMLOCK_CLUSTER contains a variable that was not expanded: %.128q. "+
+		warn(fmt.Sprintf("quorumlock: QUORUMLOCK_CLUSTER contains a variable that was not expanded: %.128q. "+
 			"Kubernetes expands $(NAME) only if NAME comes earlier in env. Stop all processes before you correct the name", o.Cluster))
 	}
 	if discover != "" {
@@ -193,7 +192,7 @@ func (env environment) setPeers(o *quorumlock.Options, address string) error {
 // warnSingleReplica warns that the process forms a cluster of one. It logs to slog.Default, so that the warning appears
 // even if the node has no Logger.
 func warnSingleReplica(cause string) {
-	slog.Warn("quorumlock: " + cause + ": each process that is started like this is a cluster of one, with locks of its own")
+	warn("quorumlock: " + cause + ": each process that is started like this is a cluster of one, with locks of its own")
 }
 
 // unlistedAddressError explains why address matches none of the peers. It reports a malformed address first, since that
@@ -212,7 +211,7 @@ func (env environment) unlistedAddressError(address string, peers []string) (err
 // setMembers sets the ID and address of a replica in a manually managed cluster, and whether it bootstraps or joins.
 func (env environment) setMembers(o *quorumlock.Options, address string) error {
 	if env.hasEntries("PEERS") { // only a warning: earlier releases ignored it, and their replicas must still start
-		slog.Warn("quorumlock: QUORUMLOCK_PEERS is ignored, because QUORUMLOCK_MEMBERS or QUORUMLOCK_JOIN lists replicas: " +
+		warn("quorumlock: QUORUMLOCK_PEERS is ignored, because QUORUMLOCK_MEMBERS or QUORUMLOCK_JOIN lists replicas: " +
 			"remove those lists, so that a replica that loses its disk rejoins automatically")
 	}
 	members, err := parseReplicas(env.literal("MEMBERS"))
@@ -254,7 +253,7 @@ func (env environment) directory() (string, error) {
 			return "", fmt.Errorf("QUORUMLOCK_DIR is ambiguous: both %q, its literal reading, and %q hold data: "+
 				"set it to the absolute path of the one that the replica last ran in", literal, expanded)
 		}
-		slog.Warn("quorumlock: QUORUMLOCK_DIR is taken literally, without removing quotes or expanding ~ or $VAR, because a directory of that name holds data: " +
+		warn("quorumlock: QUORUMLOCK_DIR is taken literally, without removing quotes or expanding ~ or $VAR, because a directory of that name holds data: " +
 			"set it to the absolute path of that directory")
 		return literal, nil
 	}

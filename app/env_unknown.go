@@ -2,7 +2,6 @@ package app
 
 import (
 	"fmt"
-	"log/slog"
 	"regexp"
 	"runtime"
 	"slices"
@@ -44,7 +43,7 @@ func warnUnknownVariables(environ []string, getenv func(string) string) {
 		if exact && (slices.Contains(knownVariables, short) || readByOthers.MatchString(short) || kubernetesServiceVar.MatchString(short+"="+value)) {
 			continue
 		}
-		slog.Warn(fmt.Sprintf("quorumlock: the variable %+q is unknown and ignored: the known ones are %s followed by %s",
+		warn(fmt.Sprintf("quorumlock: the variable %+q is unknown and ignored: the known ones are %s followed by %s",
 			name, prefix, strings.Join(knownVariables, ", ")))
 	}
 }

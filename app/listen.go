@@ -3,7 +3,6 @@ package app
 import (
 	"crypto/tls"
 	"errors"
-	"log/slog"
 	"net/http"
 	"reflect"
 )
@@ -16,7 +15,7 @@ func listenAndServe(server *http.Server) error {
 	case len(c.Certificates) > 0 || c.GetCertificate != nil || c.GetConfigForClient != nil:
 		return server.ListenAndServeTLS("", "")
 	case tlsConfigIsHTTP2Default(server):
-		slog.Warn("quorumlock: the server speaks plain text: its TLSConfig has only the defaults of http2.ConfigureServer")
+		warn("quorumlock: the server speaks plain text: its TLSConfig has only the defaults of http2.ConfigureServer")
 		return server.ListenAndServe()
 	}
 	return errors.New("app: the server's TLSConfig has no certificate: set Certificates, GetCertificate or GetConfigForClient, " +

@@ -21,8 +21,11 @@ const Depth = 1024
 // disabledLevelTTL is how long the logger caches that the application's handler has a level disabled.
 const disabledLevelTTL = time.Second
 
+// Library returns the attribute that tells this library's records from those of the application.
+func Library() slog.Attr { return slog.String("logged_by", "quorumlock") }
+
 // New returns a logger that passes its records to the handler of l in a background goroutine. Records keep their time,
-// source and order. The logger needs no closing. If l already has a queue, New returns l.
+// source and order, and gain the attribute Library. The logger needs no closing. If l already has a queue, New returns l.
 //
 // The handler's Enabled, WithAttrs and WithGroup methods also run in the background goroutine, Enabled once per record.
 // If the handler has a level disabled, the logger caches that for a second, during which its own Enabled returns false
@@ -144,6 +147,7 @@ func (q *queue) writeLoop() {
 		enabled := sink.Enabled(e.ctx, e.record.Level)
 		e.handler.cacheEnabled(e.record.Level, enabled)
 		if enabled {
+			e.record.AddAttrs(Library())
 			_ = sink.Handle(e.ctx, e.record)
 		}
 	}
@@ -160,7 +164,7 @@ func (q *queue) reportDropped(before *entry) {
 		return
 	}
 	r := slog.NewRecord(at, slog.LevelWarn, "log lines were dropped: the handler of the logger did not take them in time", 0)
-	r.AddAttrs(slog.Int("dropped", before.dropped))
+	r.AddAttrs(slog.Int("dropped", before.dropped), Library())
 	_ = q.sink.Handle(ctx, r)
 }
 

@@ -81,7 +81,7 @@ func TestOrderAndTime(t *testing.T) {
 		require.Empty(t, out.String())
 		s.gate.Unlock()
 		Flush(l, time.Second)
-		require.Equal(t, fmt.Sprintf("time=%s level=INFO msg=first a=1 g.b=2\ntime=%s level=WARN msg=second a=3 err=x\n",
+		require.Equal(t, fmt.Sprintf("time=%s level=INFO msg=first a=1 g.b=2 g.logged_by=quorumlock\ntime=%s level=WARN msg=second a=3 err=x logged_by=quorumlock\n",
 			stamp(first), stamp(first.Add(time.Hour))), out.String())
 	})
 }
@@ -171,6 +171,7 @@ func TestStuck(t *testing.T) {
 			require.GreaterOrEqual(t, whole, Depth)
 			require.LessOrEqual(t, whole, Depth+1, "those that wait, and the one in hand")
 			require.Contains(t, lines[whole], "level=WARN")
+			require.Contains(t, lines[whole], "logged_by=quorumlock")
 			require.Contains(t, lines[whole], fmt.Sprintf("dropped=%d", 3*Depth-whole))
 			if after {
 				require.Contains(t, lines[whole+1], "msg=after")

@@ -61,7 +61,7 @@ var mayImport = map[string][]string{
 	".":                          role("internal/node", "internal/cluster/backup", "internal/cluster/members", "internal/holdctx", "internal/session", "internal/session/quota", "internal/protocol", "internal/engine/...", "internal/boottime", "internal/link", "internal/typed"),
 
 	// Packages built on the public API.
-	"app":                    {".", "fencing", "internal/node", "internal/pkg/hostport", "internal/typed"},
+	"app":                    {".", "fencing", "internal/node", "internal/pkg/hostport", "internal/pkg/logqueue", "internal/typed"},
 	"election":               {"internal/pkg/backoff", "internal/pkg/check", "internal/pkg/cron", "internal/pkg/proc", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
 	"dashboard":              {".", "dashboard/api", "sessions", "fencing", "internal/typed", "internal/node", "internal/protocol", "internal/engine/raft", "internal/cluster/health", "internal/pkg/cron"},
 	"dashboard/...":          {}, // programs that read the JSON link no Raft

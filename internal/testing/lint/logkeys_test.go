@@ -2,8 +2,10 @@ package lint
 
 import (
 	"go/ast"
+	"go/types"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -28,7 +30,7 @@ func logged(f *file) map[string][]string {
 		if s.Sel.Name == "LogAttrs" { // its keys are not arguments, so none of them would be checked
 			keys[""] = append(keys[""], f.at(call))
 		}
-		first := map[string]int{"With": 0, "Debug": 1, "Info": 1, "Warn": 1, "Error": 1}
+		first := map[string]int{"With": 0, "Debug": 1, "Info": 1, "Warn": 1, "Error": 1, "Log": 3}
 		from, ok := first[s.Sel.Name]
 		if !ok || call.Ellipsis.IsValid() {
 			return true
@@ -68,7 +70,7 @@ func TestLogKeysAreDocumented(t *testing.T) {
 			documented[key[1]] = true
 		}
 	}
-	used := map[string]bool{"engine": true, "repeated": true, "dropped": true} // these are no arguments of a logging call
+	used := map[string]bool{"engine": true, "repeated": true, "dropped": true, "logged_by": true} // these are no arguments of a logging call
 	for _, f := range tree(t) {
 		if f.test || f.program() || strings.HasPrefix(f.dir, "adapters") {
 			continue
@@ -91,13 +93,30 @@ func f() {
 	r.logger.With("three", 3)
 	cfg.Logger.Debug("b", key, 4)
 	r.log.LogAttrs(ctx, level, "c", slog.Int("hidden", 6))
+	r.log.Log(ctx, level, "d", "four", 4)
 	t.Error("no", "key", 5)
 }`))
 	require.NoError(t, err)
 	keys := logged(f)
-	require.Len(t, keys, 4)
+	require.Len(t, keys, 5)
 	require.Len(t, keys[""], 2)
-	for _, key := range []string{"one", "two", "three", ""} {
+	for _, key := range []string{"one", "two", "three", "four", ""} {
 		require.Contains(t, keys, key)
+	}
+}
+
+// Package logqueue adds the attribute that names the library. A call such as slog.Warn bypasses that package.
+func TestLibraryDoesNotLogToTheDefaultLoggerDirectly(t *testing.T) {
+	logging := regexp.MustCompile(`^slog\.(Debug|Info|Warn|Error|Log)(Context|Attrs)?$`)
+	for _, f := range tree(t) {
+		if f.test || f.program() {
+			continue
+		}
+		ast.Inspect(f.File, func(n ast.Node) bool {
+			if call, ok := n.(*ast.CallExpr); ok && logging.MatchString(types.ExprString(call.Fun)) {
+				require.Equal(t, "logqueue.Library()", types.ExprString(call.Args[len(call.Args)-1]), f.at(call))
+			}
+			return true
+		})
 	}
 }
