@@ -59,6 +59,9 @@ func (t *Transport) handleFirstFrame(first firstFrame) (hello, error) {
 	h, err := t.checkHello(ctx, conn, payload, nil /* outbound */, "" /* addr */)
 	if err != nil {
 		t.sendRejection(conn, &h, err)
+		if string(payload) == probeHello {
+			return hello{}, errProbed
+		}
 		return hello{}, err
 	}
 	welcome, err := t.encodeHello(ctx, h.Replica, "" /* dialed */)

@@ -7,6 +7,12 @@ import (
 	"net"
 )
 
+// probeHello is the hello of a replica with protocol version 0, which no release has.
+var probeHello = string(make([]byte, 16))
+
+// errProbed replaces the rejection of probeHello in the log, where it would look like a replica of an unknown release.
+var errProbed = errors.New("an instance with Discover has checked whether this address responds")
+
 // IsSilent reports whether no process of this library responds at addr, where DialInstance has failed with dialErr.
 //
 // A connection that was accepted and then closed proves nothing. A sidecar does that if its application does not
@@ -21,7 +27,7 @@ func (t *Transport) IsSilent(ctx context.Context, addr string, dialErr error) bo
 	}
 	// The first hello names no cluster, and the second has protocol version 0. Each can only be rejected, and says nothing
 	// about this process, so it needs no TLS. A process with TLS rejects plaintext with a response too.
-	instanceHello, replicaHello := []byte(`{"cluster":""}`), make([]byte, 16)
+	instanceHello, replicaHello := []byte(`{"cluster":""}`), []byte(probeHello)
 	return !t.respondsTo(ctx, addr, kindInstanceHello, instanceHello) && !t.respondsTo(ctx, addr, kindHello, replicaHello)
 }
 

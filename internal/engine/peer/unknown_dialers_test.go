@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"log/slog"
@@ -25,7 +26,8 @@ func listenWith(t *testing.T, cfg Config) *Transport {
 		cfg.Store, err = CreateStore(filepath.Join(t.TempDir(), "peers.json"))
 		require.NoError(t, err)
 	}
-	cfg.Self.Address, cfg.Logger = cfg.Listener.Addr().String(), slog.New(slog.DiscardHandler)
+	cfg.Self.Address = cfg.Listener.Addr().String()
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	tr := New(cfg)
 	tr.Open()
 	t.Cleanup(func() { require.NoError(t, tr.Close()) })
