@@ -70,5 +70,5 @@ func (ttlLease) onRenewalLocked(g *Group, _ time.Duration) {
 }
 
 func (ttlLease) logJeopardyLocked(s *Session, until time.Time) {
-	s.manager.Log.Warn("session in jeopardy: no renewal succeeds", "session", s.id.String(), "until", until)
+	s.manager.Log.Log(s.manager.Ctx, s.levelOfLoss(), "session in jeopardy: no renewal succeeds", "session", s.id.String(), "until", until)
 }

@@ -35,7 +35,8 @@ func (m *Manager) maybeExpireLocked(s *Session) {
 		return
 	}
 	// The logged delay is the longest time that a goroutine of this process recently waited for a CPU.
-	m.Log.Warn("session lost: it could not be renewed in time", "session", s.id.String(), "delay", proc.RoundForDisplay(m.Scheduling.MaxDelay()))
+	m.Log.Log(m.Ctx, s.levelOfLoss(), "session lost: it could not be renewed in time",
+		"session", s.id.String(), "delay", proc.RoundForDisplay(m.Scheduling.MaxDelay()))
 	cause := m.explainCPUStarvation(m.leasePolicy.expiryCauseLocked(s), m.leasePolicy.leaseLengthLocked(s.ttl))
 	m.endSessionLocked(s, fmt.Errorf("%w: not renewed in time: %w", errs.ErrSessionExpired, cause))
 }

@@ -272,6 +272,7 @@ func (lr *lockRequest) markLostLocked(cause error) {
 		return
 	}
 	m := lr.session.manager
+	lr.logLossLocked(cause)
 	m.stats.recordLoss(cause)
 	m.guarantees.recordLossLocked(lr, cause)
 	lr.endHoldLocked(requestLost, &locktype.LostError{Name: lr.name, Token: lr.token, Cause: cause, At: m.Clock.Now()})

@@ -363,6 +363,7 @@ func (m *Manager) proposeEndLocked(s *Session) {
 // caller must hold Manager.Mu.
 func (m *Manager) removeGroupSessionLocked(gs *groupSession, cause error) {
 	gs.removed = true
+	gs.logEndByClusterLocked(cause)
 	m.endSessionLocked(gs.Session, cause)
 	delete(gs.group.sessions, gs.id.Seq)
 	for req := range gs.requests.all() {
