@@ -319,7 +319,7 @@ func (o *Options) validate(errorf func(string, ...any)) {
 
 // warnOfUnexpandedCluster logs a name such as app.$(NAMESPACE). It is no error, since a cluster may already run under it.
 func (o *Options) warnOfUnexpandedCluster() {
-	if typed.HasUnexpandedVariable(o.Cluster) {
+	if typed.HasUnexpandedVariable(o.Cluster) && o.Cluster != o.overrides.Warned.ClusterName {
 		o.Logger.Warn(fmt.Sprintf("Options.Cluster contains a variable that was not expanded: %q. Other clusters may have the same name. "+
 			"Processes with different cluster names reject each other, so stop all of them before you correct the name", o.Cluster))
 	}
@@ -502,7 +502,7 @@ func (o *Options) replicaConfig() replica.Config {
 
 // nodeConfig returns the configuration that replicas and clients (nodes without a replica) share.
 func (o *Options) nodeConfig() node.Config {
-	c := node.Config{Quotas: o.Quotas, Grace: o.overrides.Grace, Process: proc.Config{
+	c := node.Config{Quotas: o.Quotas, Grace: o.overrides.Grace, Warned: o.overrides.Warned, Process: proc.Config{
 		ReplicaID: o.ReplicaID, Cluster: o.Cluster, Owner: o.Owner, SessionTTL: o.SessionTTL, ElectionTimeout: o.ElectionTimeout,
 		MaxLevel: o.overrides.MaxLevel, Log: o.Logger, Clock: o.overrides.Clock, LeaseClock: o.overrides.LeaseClock, Jitter: o.overrides.Jitter,
 		Scheduling: o.scheduling, Discovery: o.overrides.Discovery,

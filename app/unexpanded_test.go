@@ -1,6 +1,7 @@
 package app_test
 
 import (
+	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -33,6 +34,28 @@ func TestOpenWarnsOfAnUnexpandedClusterName(t *testing.T) {
 			o.Logger = log.Logger()
 			require.NoError(t, openInBubble(t, o).Close()) // Close waits for the log
 			require.Equal(t, warnings, log.Count("WARN", "Options.Cluster contains a variable", name), log.String())
+		})
+	}
+}
+
+func TestOpenDoesNotRepeatTheWarningsOfFromEnv(t *testing.T) {
+	for warning, env := range map[string]vars{
+		"not expanded":   {"CLUSTER": "app.$(NAMESPACE)", "MEMBERS": "1=127.0.0.1:7000", "ADDRESS": "127.0.0.1:7000", "LISTEN": "", "DIR": t.TempDir()},
+		"cluster of one": {"DEV": "1", "ADDRESS": ""},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			logged := captureLog(t)
+			o, err := fromEnv(env)
+			require.NoError(t, err)
+			o.Logger = slog.Default()
+			node := openInBubble(t, o)
+			require.NoError(t, node.Ready(t.Context()))
+			synctest.Wait()
+			require.NoError(t, node.Close())
+			require.Equal(t, 1, strings.Count(logged.String(), warning), logged)
+			for line := range strings.Lines(logged.String()) {
+				require.Equal(t, 1, strings.Count(line, "logged_by=quorumlock"), line)
+			}
 		})
 	}
 }

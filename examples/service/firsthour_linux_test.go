@@ -59,7 +59,8 @@ func TestFirstHour(t *testing.T) {
 	// Loopback has many addresses, and what else runs on this machine uses the first.
 	pid := os.Getpid()
 	own := fmt.Sprintf("127.%d.%d.%d", 1+pid>>16, byte(pid>>8), byte(pid))
-	said := bash(t, strings.ReplaceAll(script.String(), "127.0.0.1", own))
+	dir := t.TempDir()
+	said := bash(t, dir, strings.ReplaceAll(script.String(), "127.0.0.1", own))
 	t.Log(said)
 	parts := strings.Split(said, mark+"\n")
 	if len(parts) != len(prints)+1 {
@@ -76,14 +77,57 @@ func TestFirstHour(t *testing.T) {
 			left = after
 		}
 	}
+	checkLogs(t, filepath.Join(dir, "first"))
+}
+
+// logRecord matches a line of slog's default handler, unlike the trace of a panic.
+var logRecord = regexp.MustCompile(`(?m)^\S+ \S+ (INFO|WARN|ERROR) .*$`)
+
+// unwanted matches intermediate steps, and a warning for which the tutorial gives no cause. Other warnings are
+// allowed, since a busy machine causes real ones.
+var unwanted = regexp.MustCompile(`cluster of one|members changed|membership change|hosting a replica|linked to a replica`)
+
+// checkLogs checks what the instances have logged.
+func checkLogs(t *testing.T, dir string) {
+	var all strings.Builder
+	for _, instance := range []string{"11", "12", "13", "14", "21", "22", "23", "31", "32", "33"} {
+		data, err := os.ReadFile(filepath.Join(dir, instance+".log"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		log := string(data)
+		all.WriteString(log)
+		if mayHaveCrashed := instance < "31"; mayHaveCrashed {
+			continue
+		}
+		for _, event := range []string{"starting", "joining", "ready", "stopped"} {
+			if n := strings.Count(log, "INFO "+event+" "); n != 1 {
+				t.Errorf("instance %s logs %q %d times:\n%s", instance, event, n, log)
+			}
+		}
+	}
+	for _, event := range []string{"bootstrapping a new cluster", "voter added", "voter removed"} {
+		if !strings.Contains(all.String(), event) {
+			t.Errorf("no instance logs %q", event)
+		}
+	}
+	for _, record := range logRecord.FindAllString(all.String(), -1) {
+		isFromService := strings.Contains(record, "INFO reporting ")
+		if !isFromService && strings.Count(record, "logged_by=quorumlock") != 1 {
+			t.Errorf("the record does not name the library once: %s", record)
+		}
+		if unwanted.MatchString(record) {
+			t.Errorf("unwanted record: %s", record)
+		}
+	}
 }
 
 const mark = "-- end of block --"
 
 var tokenText = regexp.MustCompile(`\d{16}`)
 
-// bash runs a script in an empty directory, and ends what it has left running.
-func bash(t *testing.T, script string) string {
+// bash runs a script in dir, and ends what it has left running.
+func bash(t *testing.T, dir, script string) string {
 	deadline := time.Now().Add(10 * time.Minute)                 // the page's loops have no limit
 	if limit, ok := t.Deadline(); ok && limit.Before(deadline) { // at which nobody would end them
 		deadline = limit
@@ -91,7 +135,7 @@ func bash(t *testing.T, script string) string {
 	ctx, cancel := context.WithDeadline(t.Context(), deadline.Add(-5*time.Second))
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-c", script)
-	cmd.Dir = t.TempDir()
+	cmd.Dir = dir
 	repository, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)

@@ -303,8 +303,11 @@ func (c *Client) onLinkClosed(link.Stream) (reconnect bool) { return true }
 func (c *Client) beforeQuery() {}
 
 // adjustLogLevel lowers the level to debug during an outage, when links keep breaking and the health log already
-// reports the cause.
+// reports the cause. It always does so for an instance, whose link follows the voters, which log their own changes.
 func (c *Client) adjustLogLevel(usual slog.Level) slog.Level {
+	if isInstance := c.hosted != nil; isInstance {
+		return slog.LevelDebug
+	}
 	// PollSinceContact checks for contact with a quorum now, and returns the time since such a check last succeeded.
 	if c.Manager.PollSinceContact() >= c.Manager.UnreachableTimeout() {
 		return slog.LevelDebug
@@ -338,7 +341,7 @@ func (c *Client) FreeResources() error {
 func (c *Client) Shutdown(ctx context.Context, leaveFastTier func(context.Context) error) error {
 	quorumLost, err := c.closeSessions(ctx, leaveFastTier)
 	if quorumLost {
-		c.Manager.WarnQuorumLost()
+		c.Manager.LogQuorumLost(slog.LevelWarn)
 	}
 	return errors.Join(err, c.Manager.Close())
 }

@@ -186,7 +186,7 @@ func (c *Conn) serveLink(l establishedLink) {
 		c.setLink(nil)
 		stream.Close()
 		if m.Ctx.Err() == nil {
-			m.Log.Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelInfo), "link to a replica ended", "replica", replica, "err", err)
+			m.Log.Debug("link to a replica ended", "replica", replica, "err", err)
 			m.CountBrokenLink()
 		}
 		// The link may have ended within serve, whose caller must not wait for the next.

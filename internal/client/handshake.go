@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"time"
 
@@ -76,7 +77,7 @@ func (c *Conn) connect(ctx context.Context, h handshake) (establishedLink, error
 		delay := retry.Next()
 		if !warned && 2*delay >= retry.Max { // stay quiet at first, since the replica may only be restarting
 			warned = true
-			c.log.Warn("no replica accepts this client yet: trying again", "err", cause)
+			c.log.Log(ctx, c.levelOfFailedConnect(), "no replica accepts this client yet: trying again", "err", cause)
 		}
 		// All clients of a replica that stops reconnect at once, hence the jitter.
 		select {
@@ -229,3 +230,11 @@ var (
 	// using them.
 	errCannotResume = fmt.Errorf("%w: replica is of an older version, which cannot resume a client that has an identity: upgrade it", errs.ErrFormat)
 )
+
+// levelOfFailedConnect returns Warn only while the client is being opened. Afterwards its health log reports an outage.
+func (c *Conn) levelOfFailedConnect() slog.Level {
+	if c.manager == nil {
+		return slog.LevelWarn
+	}
+	return slog.LevelDebug
+}

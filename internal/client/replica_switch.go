@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -60,7 +61,7 @@ func (c *Client) switchReplica(stream link.Stream, dial link.Dial, dialTimeout t
 		next.Close()
 		return false
 	}
-	m.Log.Info(message, "replica", c.linkedReplica())
+	m.Log.Log(m.Ctx, c.adjustLogLevel(slog.LevelInfo), message, "replica", c.linkedReplica())
 	stream.Close()
 	m.Sleep(m.ElectionTimeout)
 	if s.next.CompareAndSwap(&next, nil) { // unused: the link had already ended, or the client has closed

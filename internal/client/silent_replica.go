@@ -68,7 +68,7 @@ func (c *Client) maybeLeaveSilentReplica(stream link.Stream, d *silenceDetector,
 	if silence <= expected || !c.switcher.due(m.Uptime(), m.ElectionTimeout) {
 		return false
 	}
-	return c.switchReplica(stream, c.cluster.dialer.Dial, min(silence/2, timeLeft()), "the replica does not answer: trying the next", func() bool {
+	return c.switchReplica(stream, c.cluster.dialer.Dial, min(silence/2, timeLeft()), "the replica does not respond: trying the next", func() bool {
 		return c.anyReplicaAnswers(min(silence/2, timeLeft())) && !d.received.Load()
 	})
 }

@@ -34,5 +34,7 @@ func (c *Client) Observe() health.Observation {
 // logHealth runs until the client stops. Its timer also measures the scheduling delay, which then needs none of its own.
 func (c *Client) logHealth(assess func(health.Observation) health.Report) {
 	m := c.Manager
-	health.LogChanges(m.Env, m.SleepAndSampleSparsely, func() health.Report { return assess(c.Observe()) }, func(r health.Report) { health.WarnNoQuorum(m.Log, r) })
+	poll := func() health.Report { return assess(c.Observe()) }
+	warn := func(r health.Report) { health.WarnNoQuorum(m.Log, r) }
+	health.LogChanges(m.Env, m.SleepAndSampleSparsely, poll, warn, nil /* hasShutDown */)
 }

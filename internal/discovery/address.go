@@ -96,7 +96,7 @@ func (in *Instance) takeAddress(candidates []string) error {
 			err = fmt.Errorf("this machine is listed as %s, but Listen is %q: set Address to where the other instances dial this one", abbreviate(local), listen)
 		}
 		if err == nil {
-			in.Log.Info("found this instance in the list", "address", candidate)
+			in.Log.Debug("the list names this instance", "address", candidate)
 			in.setAddress(candidate)
 			break
 		}
@@ -115,6 +115,7 @@ func (in *Instance) setAddress(address string) {
 
 	in.mu.Lock()
 	if !isFirst {
+		in.Log.Info("this instance has a new address", "address", address)
 		in.leaveAddressLocked()
 	}
 	in.address = address

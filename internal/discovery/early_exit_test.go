@@ -82,7 +82,7 @@ func TestEarlyExitKeepsTheReplica(t *testing.T) {
 			}
 		}
 		require.False(t, a.restart(0).report().Resuming)
-		require.True(t, a.log.Has(notResuming, "may crash the process"))
+		require.True(t, a.log.Has("level=WARN", notResuming, "may crash the process"))
 	})
 }
 

@@ -31,6 +31,9 @@ func (in *Instance) exchangeLoop() {
 		}
 		listWarning, rivalWarning, clockWarning := in.listWarningLocked(), in.rivalWarningLocked(), in.clockWarningLocked()
 		resumeObstacle := in.resumeObstacleLocked()
+		if in.logsOutage { // "nothing can be locked" gives the same reason
+			reason = ""
+		}
 		isAlone, address := in.isAloneLocked(), in.address
 		in.mu.Unlock()
 		in.cfg.OnOutage(outage)
@@ -64,18 +67,29 @@ type waitLog struct {
 }
 
 func (l *waitLog) update(e *proc.Env, message, reason string) {
-	switch now := e.Uptime(); {
-	case reason == "":
-		l.since = 0
-	case l.since == 0:
+	if reason == "" {
+		l.reset()
+	} else if level, isDue := l.advance(e); isDue {
+		e.Log.Log(e.Ctx, level, message, "health", reason)
+	}
+}
+
+// reset ends the wait.
+func (l *waitLog) reset() { l.since = 0 }
+
+// advance begins or continues the wait. It reports whether a record is due, and at which level.
+func (l *waitLog) advance(e *proc.Env) (level slog.Level, isDue bool) {
+	now := e.Uptime()
+	if l.since == 0 {
 		l.since, l.next = now, now+e.UnreachableTimeout()
 		l.repeat = backoff.Exponential{Min: 5 * e.UnreachableTimeout(), Max: 10 * time.Minute}
-	case now >= l.next:
-		level := l.level
-		if now-l.since > l.repeat.Min { // longer than a founding takes
-			level = slog.LevelWarn
-		}
-		e.Log.Log(e.Ctx, level, message, "health", reason)
-		l.next = now + l.repeat.Next()
 	}
+	if now < l.next {
+		return l.level, false
+	}
+	l.next = now + l.repeat.Next()
+	if now-l.since > l.repeat.Min { // longer than a founding takes
+		return slog.LevelWarn, true
+	}
+	return l.level, true
 }

@@ -22,6 +22,7 @@ type following struct {
 	cancel  context.CancelFunc
 	ran     bool // the instance has learned that the cluster grants locks
 	adopted bool // the cluster was founded without the instance
+	shared  bool // another instance has followed the cluster too; only isAloneLocked reads it
 
 	leader   string        // its address, or ""
 	quorumAt time.Duration // when a replica last reported a quorum
@@ -72,6 +73,9 @@ func (in *Instance) learnLocked(r *report, listsUs bool) {
 	f := &in.following
 	if !r.follows(f.cluster) && !in.maybeAdoptLocked(r, listsUs) {
 		return
+	}
+	if r.Address != in.address {
+		f.shared = true
 	}
 	if r.Cluster.Version > f.cluster.Version {
 		in.setClusterLocked(r.Cluster)
@@ -153,6 +157,7 @@ func (in *Instance) maybeAdoptLocked(r *report, listsUs bool) bool {
 	if f.ran {
 		in.Log.Warn(replacedCluster, "address", r.Address, "instance", r.name())
 	}
+	in.logJoining(r.Address)
 	in.predecessor = ""
 	in.followLocked(r.Cluster)
 	f.adopted = true

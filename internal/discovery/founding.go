@@ -130,7 +130,7 @@ func (in *Instance) maybeFoundLocked() {
 		start = start.Add(in.cfg.Grace)
 	}
 	c := &cluster{ID: rand.Text(), Start: start.UnixMilli(), Members: []member{{founderID, in.address, true}}}
-	in.Log.Info("founding a cluster", "instances", len(reports))
+	in.Log.Info("bootstrapping a new cluster", "instances", len(reports))
 	in.followProposedLocked(c)
 	in.founding = true
 	ctx := in.following.ctx
@@ -212,6 +212,7 @@ func (in *Instance) accept(ctx context.Context, p *proposal) (*backup.Carryover,
 	}
 	if refusal == "" {
 		in.followProposedLocked(p.Cluster)
+		in.logJoining(p.Cluster.voters()[founderID])
 	}
 	in.mu.Unlock()
 	if refusal != "" {

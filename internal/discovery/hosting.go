@@ -181,7 +181,7 @@ func (in *Instance) host(h *hosted, useDir useFunc, cfg ReplicaConfig) {
 		if err != nil {
 			return err
 		}
-		in.Log.Info("hosting a replica", "replica", h.id)
+		in.Log.Debug("hosting a replica", "replica", h.id)
 		manifest := manifestVersion(path)
 		in.mu.Lock()
 		h.replica, h.manifest = r, manifest
@@ -205,7 +205,7 @@ func (in *Instance) host(h *hosted, useDir useFunc, cfg ReplicaConfig) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if h.ctx.Err() != nil || errors.Is(err, errs.ErrRemoved) {
-		in.Log.Info("no longer hosting a replica", "replica", h.id)
+		in.Log.Debug("no longer hosting a replica", "replica", h.id)
 	} else {
 		in.Log.Warn("the hosted replica has failed", "replica", h.id, "err", err)
 		in.hostErr, in.hostAfter = err, in.Uptime()+in.hostBackoff.Next()

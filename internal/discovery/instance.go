@@ -86,6 +86,7 @@ type Instance struct {
 	revision    uint64              // see report
 	leaving     bool                // Shutdown was called
 	hurried     bool                // see report
+	logsOutage  bool                // the last result of AssessClient was an outage, which the client logs
 
 	formerAge  time.Duration // the age that the former process has recorded
 	crashes    int           // of the former processes in a row; see recentCrashesLocked
@@ -144,6 +145,8 @@ func New(cfg Config) (*Instance, error) {
 
 // Start starts the background goroutines.
 func (in *Instance) Start() {
+	in.Log.Info("starting", "cluster", in.Cluster)
+	in.LogStop()
 	in.Goroutines.Go(in.listLoop)
 	in.Goroutines.Go(in.ownIPLoop)
 	in.Goroutines.Go(in.exchangeLoop)

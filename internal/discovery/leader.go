@@ -24,6 +24,8 @@ type leadership struct {
 	promotedAt   map[uint64]time.Duration // by non-voter, when its promotion was first tried or found incomplete
 	settledAt    time.Duration            // when the situation was last settled
 	timeout      raft.Timeout             // of one round
+	lastRemoval  step                     // gives the log the reason, once the member is gone
+	failing      waitLog                  // runs while steps fail
 }
 
 // planLoop changes the members whenever this instance's replica leads.
@@ -66,14 +68,17 @@ func (l *leadership) round() time.Duration {
 	for _, step := range s.plan() {
 		err = l.take(ctx, step)
 		if attempt.End(in.Uptime()-start, err == nil); err == nil {
+			l.failing.reset()
 			l.replica.Roster().ForgetRemoved(memberships)
 			return in.unit() / 100
 		}
-		in.Log.Info("a change of the members has failed: trying again", "replica", step.id, "address", step.address, "instance", in.nameOf(step.address), "err", err)
+		l.logFailure(step, err)
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return in.unit() / 4
+	}
+	l.failing.reset()
+	switch {
 	case s.members.has(func(m instanceInfo) bool { return !m.caughtUp || m.leaving || m.retiring }):
 		return in.unit() / 20
 	case s.isUnsettled() || len(s.staying()) < len(s.members):
@@ -124,6 +129,7 @@ func (l *leadership) announceMembers(ctx context.Context) ([]raft.Membership, er
 		}
 	}
 	if c.Version > known.Version || c.Version == known.Version && !slices.Equal(c.Members, known.Members) {
+		l.logVoterChanges(known, c)
 		in.setClusterLocked(c)
 	}
 	return memberships, nil
@@ -255,7 +261,8 @@ func (l *leadership) take(ctx context.Context, s step) error {
 	in := l.in
 	switch s.kind {
 	case stepRemove:
-		in.Log.Info("removing a member", "replica", s.id, "address", s.address, "instance", in.nameOf(s.address), "why", s.reason)
+		in.Log.Debug("removing a member", "replica", s.id, "address", s.address, "instance", in.nameOf(s.address), "why", s.reason)
+		l.lastRemoval = s
 		return l.replica.Roster().RemoveReplica(ctx, s.id)
 	case stepInvite:
 		return l.invite(ctx, s.address)
@@ -264,7 +271,7 @@ func (l *leadership) take(ctx context.Context, s step) error {
 		l.promotedAt[s.id] = cmp.Or(l.promotedAt[s.id], in.Uptime())
 		return err
 	case stepRetire:
-		in.Log.Info("retiring a voter", "replica", s.id, "address", s.address, "instance", in.nameOf(s.address), "why", s.reason)
+		in.Log.Debug("retiring a voter", "replica", s.id, "address", s.address, "instance", in.nameOf(s.address), "why", s.reason)
 		if s.id == l.hosted.id {
 			in.retire(l.hosted.cluster, s.id)
 			return nil

@@ -76,7 +76,7 @@ func (s situation) plan() (steps []step) {
 	for _, m := range s.members {
 		switch {
 		case m.drained:
-			steps = append(steps, step{stepRemove, m.id, m.address, "it has retired"})
+			steps = append(steps, step{stepRemove, m.id, m.address, m.whyRetired()})
 		case m.ended, !m.voting && !m.stays():
 			steps = append(steps, step{stepRemove, m.id, m.address, "it has stopped"})
 		case !m.voting && !slices.Contains(needed, m):
@@ -131,7 +131,7 @@ func (s situation) voteChanges() (steps []step) {
 	retiresNewcomerFirst := provenAreQuorum && unwanted.has(instanceInfo.isNewcomer)
 	switch {
 	case len(silent) > 0 && (!waits || len(voters)%2 == 0): // first, since the others may be needed for the quorum until then
-		return []step{{stepRemove, silent[0].id, silent[0].address, "it is silent"}}
+		return []step{{stepRemove, silent[0].id, silent[0].address, "it does not respond"}}
 	case waits:
 		return nil
 	case len(s.members) == 1 && len(wanted) == 0 && !s.isUnsettled() && (!s.staleList || isOverdue):
@@ -170,11 +170,11 @@ func (s situation) retirement(unwanted instanceInfos) []step {
 	case losesQuorum && !s.overdue: // its vote is needed to remove the voters that have just crashed
 		return nil
 	case next.leaving:
-		return []step{{stepRetire, next.id, next.address, "it is leaving"}}
+		return []step{{stepRetire, next.id, next.address, next.whyRetired()}}
 	case !s.overdue && s.staying().has(func(m instanceInfo) bool { return m.voting && m.suspect }): // the quorum may need it
 		return nil
 	}
-	return []step{{stepRetire, next.id, next.address, "its vote is not needed"}}
+	return []step{{stepRetire, next.id, next.address, next.whyRetired()}}
 }
 
 // roles returns what the leader announces of its plan.

@@ -45,7 +45,8 @@ func (in *Instance) loadRecord(address string) {
 	case e.BootID == "":
 		in.Log.Info("each restart of this process starts empty: resuming a replica needs the boot ID of Linux, in /proc/sys/kernel/random/boot_id")
 	case refusal != "":
-		in.Log.Info(notResuming, "why", refusal)
+		wasShutDown := in.formerRecord != nil && in.formerRecord.Age == 0
+		in.logNotResuming(refusal, wasShutDown)
 	case e.StaysListed && e.NetNamespace == 0:
 		in.Log.Warn(unknownNamespace)
 	}

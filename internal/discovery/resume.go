@@ -146,7 +146,7 @@ func (in *Instance) reopen(r *replicaRecord) useFunc {
 // giveUpResumingLocked ends the resumption, if there is one.
 func (in *Instance) giveUpResumingLocked(why string) {
 	if in.resuming != nil {
-		in.Log.Info(notResuming, "why", why)
+		in.logNotResuming(why, in.crashes == 0 /* wasShutDown */)
 		in.resuming = nil
 	}
 }

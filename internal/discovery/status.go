@@ -80,7 +80,9 @@ func (in *Instance) AssessClient(client health.Observation) health.Report {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	client.Deployment, client.Instance = raft.WithDiscover, in.observationLocked()
-	return health.Assess(client)
+	r := health.Assess(client)
+	in.logsOutage = r.Level == locktype.HealthNoMajority
+	return r
 }
 
 // reassessVotersLocked replaces what the last leader reported of the voters with this instance's own contact to them.
@@ -162,8 +164,14 @@ const aloneWarning = "cluster of one: the discovery list has only this instance,
 
 // isAloneLocked reports whether the instance runs a cluster by itself, and knows of no other instance. Several such
 // clusters all look healthy.
+//
+// The last instance of a larger cluster does not count, since the others have merely stopped. If the list has gone wrong
+// meanwhile, the next instance to start bootstraps a cluster of its own, and warns.
 func (in *Instance) isAloneLocked() bool {
 	f := &in.following
+	if f.shared || in.leaving {
+		return false
+	}
 	return f.ran && f.leader == in.address && len(f.cluster.Members) == 1 && in.listsOnlyItselfLocked()
 }
 

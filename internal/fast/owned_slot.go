@@ -62,12 +62,12 @@ func (o *ownedSlot) run(acquire func(*ownedSlot) error) {
 	o.acquireErr = acquire(o)
 	close(o.acquireDone)
 	if o.acquireErr == nil {
-		replica.Log.Info("owns a slot of the fast tier", "slot", o.slot)
+		replica.Log.Debug("owns a slot of the fast tier", "slot", o.slot)
 		rt.numOwned.Add(1)
 		o.maintain()
 		rt.numOwned.Add(-1)
 		if cause := cmp.Or(o.ownership.Err(), o.table.Err()); errors.Is(cause, errs.ErrNotHeld) { // it was handed over or released
-			replica.Log.Info("no longer owns the slot", "slot", o.slot)
+			replica.Log.Debug("no longer owns the slot", "slot", o.slot)
 		} else {
 			replica.Log.Info("no longer owns the slot", "slot", o.slot, "err", cause)
 		}

@@ -32,6 +32,8 @@ func OpenClient(ctx context.Context, c Config, route link.Route) (*Node, error) 
 	fastTier := fast.NewTier(sessionManager, cl, cl.SlotRoute)
 	reader := fastTier // it also answers queries about strict locks, through cl
 	n := newNode(sessionManager, fastTier, reader, c.Tracer, &Client{cl, fastTier})
+	sessionManager.Log.Info("starting")
+	sessionManager.LogStop()
 	if err := cl.Start(ctx, fastTier.ExpireSessions); err != nil {
 		return nil, err
 	}

@@ -201,6 +201,8 @@ type Config struct {
 	// earlier cluster at the same addresses expire first.
 	Grace time.Duration
 
+	Warned Warned
+
 	// These fields are set for a hosted replica. See protocol.Welcome.
 	claimsFrom   int64
 	guardLink    func(link.Stream) link.Stream // see discovery.ReplicaConfig

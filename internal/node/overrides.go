@@ -23,9 +23,16 @@ type Overrides struct {
 	StoredID        uint64        // replaces the automatically assigned replica ID that the data directory stores
 
 	Discovery proc.DiscoveryTimes
+	Warned    Warned
 
 	OpenEngine Opener           // starts the Raft engine
 	Platform   replica.Platform // the engine's network and disk
+}
+
+// Warned records the warnings that app.FromEnv has logged, so that Open does not repeat them.
+type Warned struct {
+	ClusterName  string // the name that contains an unexpanded variable
+	ClusterOfOne bool
 }
 
 // OverridesOf returns the unexported Overrides field of a *quorumlock.Options. The root package assigns this variable,

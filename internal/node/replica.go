@@ -56,7 +56,7 @@ func OpenReplica(c Config, engineCfg replica.Config, open Opener) (*Node, error)
 		restore, engineCfg.RestoreErr = backup.Read(engineCfg.Restore, engineCfg.Groups)
 	}
 	n, r, err := startReplica(c, engineCfg, open, restore)
-	if err == nil {
+	if err == nil && !c.Warned.ClusterOfOne {
 		r.local.GoWhenReady(r.warnIfAlone)
 	}
 	return n, err
@@ -71,6 +71,10 @@ func startReplica(c Config, engineCfg replica.Config, open Opener, restore *back
 	r.open, r.restore, engineCfg.OnListen = open, restore, r.listener.set
 	reader := r.fast // it answers queries about the locks of both tiers
 	n := newNode(r.local.Manager, r.fast.Tier, reader, c.Tracer, r)
+	if !r.isHosted() {
+		r.local.Log.Info("starting", "cluster", r.local.Cluster, "address", engineCfg.Address)
+		r.local.LogStop()
+	}
 	start := r.openWithID
 	if engineCfg.ReplicaID == 0 {
 		start = r.joinInBackground
@@ -81,6 +85,9 @@ func startReplica(c Config, engineCfg replica.Config, open Opener, restore *back
 	}
 	return n, r, nil
 }
+
+// isHosted reports whether the replica runs inside an instance, which logs its own start, readiness and stop.
+func (r *Replica) isHosted() bool { return r.deployment == raft.WithDiscover }
 
 // openWithID starts a replica whose ID is already known.
 func (r *Replica) openWithID(engineCfg replica.Config) error {
@@ -192,7 +199,9 @@ func newReplica(c Config, engineCfg *replica.Config) *Replica {
 	r := &Replica{dir: engineCfg.Dir, certificates: engineCfg.Certificates, deployment: engineCfg.Deployment, grace: c.Grace}
 	r.local = local.NewReplica(e, session.Config{
 		Groups: engineCfg.Groups, Quotas: quota.New(e.Now, c.Quotas), OnJeopardy: c.OnJeopardy,
-		OnReady: func(self sessions.ID) { e.Log.Info("ready", "replica", self.Replica, "epoch", self.Epoch) },
+		OnReady: func(self sessions.ID) {
+			e.Log.Log(e.Ctx, proc.InfoIf(!r.isHosted()), "ready", "replica", self.Replica, "epoch", self.Epoch)
+		},
 	}, local.Hooks{
 		NoQuorum:       func() error { return r.Monitor.NoQuorum() },
 		OnFeatureLevel: func(level byte) { r.fast.OnLevelLocked(level) }, // reports the log format version, with the state's mutexes held
@@ -223,7 +232,8 @@ func (r *Replica) onLeader(group int, leader, term uint64) {
 	case changed && leader == 0:
 		r.Monitor.OnLeaderless()
 	case changed && group == shard.FirstGroup:
-		r.local.Log.Info("leader", "replica", leader, "term", term)
+		// Instances move the leadership in every update, and nobody needs to know where it is.
+		r.local.Log.Log(r.local.Ctx, proc.InfoIf(!r.isHosted()), "leader", "replica", leader, "term", term)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -73,7 +74,11 @@ func (r *Replica) leave(ctx context.Context, leaveFastTier func(context.Context)
 	// calls leaveFastTier to give up the slots after the application's sessions are closed.
 	quorumLost, err := localReplica.Manager.CloseSessions(ctx, r.Roster.AwaitQuorumLossOrSessionExpiry, leaveFastTier)
 	if quorumLost {
-		localReplica.Manager.WarnQuorumLost()
+		level := slog.LevelWarn
+		if r.Roster.HasQuorumShutDown() { // when all replicas stop, the last ones always lack a quorum
+			level = slog.LevelInfo
+		}
+		localReplica.Manager.LogQuorumLost(level)
 	}
 	if localReplica.Host() == nil {
 		return err

@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -76,9 +77,9 @@ func (m *Manager) stopSessionsLocked(cause error, match func(*Session) bool) {
 	}
 }
 
-// WarnQuorumLost logs that CloseSessions could not free the strict tier's locks.
-func (m *Manager) WarnQuorumLost() {
-	m.Log.Warn("shutdown: no quorum is left to free the locks of this node: " +
+// LogQuorumLost logs that CloseSessions could not free the strict tier's locks.
+func (m *Manager) LogQuorumLost(level slog.Level) {
+	m.Log.Log(m.Ctx, level, "shutdown: no quorum is left to free the locks of this node: "+
 		"they will be freed within one session TTL after the quorum returns")
 }
 

@@ -147,7 +147,7 @@ func testMixedFounding(t *testing.T, founder, other *release) {
 	require.Error(t, survivor.call("Remaining", hold, nil), "two holders")
 	require.Greater(t, next.Token, hold.Token)
 	require.NotEqual(t, first, c.awaitVoters(t))
-	require.Contains(t, string(c[0].child.ReadLog()), "founding a cluster")
+	require.Regexp(t, "bootstrapping a new cluster|founding a cluster", string(c[0].child.ReadLog())) // releases log the second text
 	survivor.must("Ready", none)
 	survivor.requireSees(next)
 	state.check(t, survivor.process)

@@ -196,7 +196,7 @@ func (r *Restoration) Run(lr *local.Replica, minWait time.Duration) {
 	}
 	lr.RecordGracePeriod(grace)
 	if r.info.Sum == carryoverChecksum {
-		lr.Log.Info("new cluster: locks are granted after a grace period", "ttl", grace)
+		lr.Log.Debug("new cluster: locks are granted after a grace period", "ttl", grace)
 	} else {
 		lr.Log.Info("backup will be restored after a grace period", "backup", r.info.Sum, "ttl", grace)
 	}

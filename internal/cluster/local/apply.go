@@ -3,6 +3,8 @@ package local
 import (
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 )
 
@@ -67,7 +69,7 @@ func (g *Group) trackEffectLocked(e *lockfsm.Effect) {
 	case lockfsm.LevelRaised:
 		g.notifyLevelLocked()
 		if g.IsReady() { // during replay, the change may be old
-			g.local.Log.Info("feature level raised", "level", e.N)
+			g.local.Log.Log(g.local.Ctx, proc.InfoIf(g.Index == shard.FirstGroup), "feature level raised", "level", e.N)
 		}
 	case lockfsm.ClientRegistered: // a remote client was registered, or rejected if e.Cause is set
 		if e.Cause == 0 { // registration starts the client's lease, like a renewal

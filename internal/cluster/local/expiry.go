@@ -139,7 +139,8 @@ func (g *Group) proposeExpiry(due Expired) {
 		g.proposedExpiries[expiry] = true
 		// A client that has shut down has no sessions, so its removal needs no message.
 		if !alreadyProposed[expiry] && g.HasSessions(expiry.Replica, expiry.Epoch) && (!due.QuietIfIdle || g.HoldsOrAwaitsLock(expiry.Replica, expiry.Epoch)) {
-			g.local.Log.Info("session lease expired", "replica", expiry.Replica, "epoch", expiry.Epoch, "ttl", expiry.TTL)
+			g.local.Log.Info("session lease expired", "replica", expiry.Replica, "epoch", expiry.Epoch, "ttl", expiry.TTL,
+				"owner", g.ownerOf(expiry))
 		}
 		e.Commands = append(e.Commands, wire.Command{
 			Op: wire.Expire, Replica: expiry.Replica, Epoch: expiry.Epoch, Renewal: expiry.Renewal,
@@ -153,4 +154,18 @@ func (g *Group) proposeExpiry(due Expired) {
 	}
 	minFormatVersion := max(due.UpgradeToLevel, wire.OldestVersion) // OldestVersion never raises the feature level
 	g.ProposeAtVersion(minFormatVersion, e)
+}
+
+// ownerOf names the process whose lease has expired, by the owner of one of its sessions. That is its host and process ID,
+// unless the program has chosen another name.
+func (g *Group) ownerOf(expiry sessions.Expiry) (owner string) {
+	g.Machine.View(func(state lockfsm.View) {
+		if p := state.Registry().Process(expiry.Replica, expiry.Epoch); p != nil {
+			for s := range p.Sessions() {
+				owner = s.Owner
+				return
+			}
+		}
+	})
+	return owner
 }

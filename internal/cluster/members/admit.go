@@ -137,7 +137,7 @@ func (op *memberOperation) admit(ctx context.Context, req raft.JoinRequest, limi
 	if err := op.add(ctx, id, req.Address); err != nil {
 		return raft.JoinResponse{}, err
 	}
-	ro.Log.Info("admitted a replica with an empty data directory", "replica", id, "address", req.Address, "replaces", op.replaces)
+	ro.Log.Debug("admitted a replica with an empty data directory", "replica", id, "address", req.Address, "replaces", op.replaces)
 	return raft.JoinResponse{Replica: id, Replaces: op.replaces}, nil
 }
 

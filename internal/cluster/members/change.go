@@ -311,10 +311,17 @@ func (op *memberOperation) reportStep(replica uint64, step locktype.Step) {
 		return
 	}
 	op.lastStep[replica] = step
-	op.roster.Log.Info("membership change", "replica", replica, "step", string(step))
+	op.roster.logStep(replica, step)
 	if op.onStep != nil {
 		op.onStep(step)
 	}
+}
+
+// logStep logs a step of a change that this replica makes. With Peers the history reports the result, and with Discover
+// the leader does.
+func (ro *Roster) logStep(replica uint64, step locktype.Step) {
+	isManual := ro.monitor.deployment == raft.WithMembers
+	ro.Log.Log(ro.Ctx, proc.InfoIf(isManual), "membership change", "replica", replica, "step", string(step))
 }
 
 // add makes a replica a member of every group.

@@ -21,6 +21,7 @@ const maxHistory = 32
 type history struct {
 	*proc.Env
 	membersChanged chan struct{} // signaled when the membership may have changed
+	logsChanges    bool          // false with Discover, where the leader logs them
 
 	mu     sync.Mutex
 	last   *raft.Membership // the latest membership observed; nil before the first read
@@ -83,7 +84,8 @@ func (h *history) observe(m raft.Membership) {
 }
 
 func (h *history) recordLocked(member *raft.Member, step locktype.Step) {
-	h.Log.Info("members changed", "replica", member.ID, "address", member.Address, "step", string(step))
+	isNews := h.logsChanges && member.ID != h.ReplicaID() // a replica has its own lines for joining and healing
+	h.Log.Log(h.Ctx, proc.InfoIf(isNews), "members changed", "replica", member.ID, "address", member.Address, "step", string(step))
 	h.recent = append(h.recent, locktype.MemberChange{At: h.Clock.Now().Round(0), Replica: member.ID, Address: member.Address, Step: step})
 	h.recent = h.recent[max(len(h.recent)-maxHistory, 0):]
 	if h.counts != nil {

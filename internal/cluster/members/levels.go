@@ -3,6 +3,8 @@ package members
 import (
 	"slices"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
@@ -33,7 +35,7 @@ func (g *memberGroup) maybeRaiseLevel() {
 		g.ProposeAtVersion(next, wire.Entry{}) // an empty entry in the new format raises the level
 	case !slices.Equal(lagging, g.loggedLagging):
 		g.loggedLagging = lagging
-		g.roster.Log.Info("the feature level waits for replicas that are down or of an older version",
+		g.roster.Log.Log(g.roster.Ctx, proc.InfoIf(g.Index == shard.FirstGroup), "the feature level waits for replicas that are down or of an older version",
 			"level", g.FeatureLevel(), "replicas", lagging)
 	}
 }

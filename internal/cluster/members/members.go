@@ -56,6 +56,7 @@ func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
 	ro.diskID, ro.minLevel = id.DiskID, id.CommonFeatureLevel
 	wantsPromotion := cfg.Deployment == raft.WithMembers && len(cfg.Members) == 0 && !cfg.NonVoting
 	if cfg.Deployment == raft.WithPeers {
+		ro.history.logsChanges = true
 		list := &peerList{Roster: ro, peers: cfg.Peers}
 		promoter := &selfPromoter{Roster: ro, list: list, replaces: id.Replaces}
 		if id.Initial {

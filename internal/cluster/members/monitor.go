@@ -58,7 +58,12 @@ func (m *Monitor) Start(onOutage func(), onSlow func(slow bool)) {
 	m.Goroutines.Go(m.quorumLoop)
 	m.Goroutines.Go(func() { m.Delays.run(onSlow) })
 	m.Goroutines.Go(func() {
-		health.LogChanges(m.Env, func(d time.Duration) bool { return m.Sleep(d) }, m.poll, m.warnNoQuorum)
+		warn := m.warnNoQuorum
+		if m.deployment == raft.WithDiscover { // an instance logs the outage and its end itself
+			warn = nil
+		}
+		hasShutDown := func(id uint64) bool { return m.local.Host().LeftGracefully()[id] }
+		health.LogChanges(m.Env, func(d time.Duration) bool { return m.Sleep(d) }, m.poll, warn, hasShutDown)
 	})
 }
 
@@ -179,7 +184,5 @@ func (m *Monitor) logWaitingReplicas(o *raft.Observation) {
 }
 
 func (m *Monitor) warnNoQuorum(r health.Report) {
-	if m.deployment != raft.WithDiscover { // an instance reports the outage itself
-		health.WarnNoQuorum(m.Log.With("replica", m.ReplicaID()), r)
-	}
+	health.WarnNoQuorum(m.Log.With("replica", m.ReplicaID()), r)
 }

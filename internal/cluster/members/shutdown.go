@@ -60,3 +60,19 @@ func (ro *Roster) AwaitQuorumLossOrSessionExpiry(ctx context.Context, sessionsEx
 	}
 	return false
 }
+
+// HasQuorumShutDown reports whether so many voters have announced their shutdown that the rest are no quorum.
+func (ro *Roster) HasQuorumShutDown() bool {
+	if ro.local.Host() == nil {
+		return false
+	}
+	left := ro.local.Host().LeftGracefully()
+	voters := ro.groups[shard.FirstGroup].engine().Members()
+	remaining := 0
+	for id := range voters {
+		if !left[id] {
+			remaining++
+		}
+	}
+	return !isQuorum(remaining, len(voters))
+}

@@ -52,7 +52,7 @@ func (g *memberGroup) tryPromote() (done bool, err error) {
 	}
 	if g.Index == shard.FirstGroup {
 		// StepVotes is the step at which a replica becomes a voter.
-		ro.Log.Info("membership change", "replica", id, "step", string(locktype.StepVotes))
+		ro.logStep(id, locktype.StepVotes)
 	}
 	return true, nil
 }

@@ -331,7 +331,7 @@ func TestLongOutageEndsWithOneFounding(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := new(testenv.Lines)
 		d := testcluster.New(t, testcluster.Discover(5), func(o *quorumlock.Options) { o.Logger = slog.New(slog.NewTextHandler(log, nil)) }).Up()
-		foundings := log.Count("founding a cluster")
+		foundings := log.Count("bootstrapping a new cluster")
 		old, lost := d.Running()[0].Status().ClusterID, d.Running()[:3]
 		spare := d.Grow(1).Running()[5]
 		testenv.Await(t, 5*time.Second, func() error { // its health is the leader's last summary, which may precede the last promotion
@@ -351,7 +351,7 @@ func TestLongOutageEndsWithOneFounding(t *testing.T) {
 		reboot(lost[0]).Start()
 		d.Delete(lost[1:]...)
 		awaitNewCluster(d, old, foundingTime)
-		require.Equal(t, foundings+1, log.Count("founding a cluster"))
+		require.Equal(t, foundings+1, log.Count("bootstrapping a new cluster"))
 	})
 }
 

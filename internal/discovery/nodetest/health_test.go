@@ -60,7 +60,7 @@ func TestHealthThroughAnOutage(t *testing.T) {
 		requireProbePasses(survivor, 0)
 
 		require.Contains(t, log.String(), fmt.Sprintf("instance=%q", name))
-		require.Regexp(t, `linked to a replica" replica=\d instance="web-`, log.String())
+		require.Regexp(t, `voter added" instance="web-`, log.String())
 		require.Contains(t, log.String(), "nothing can be locked")
 		require.NotRegexp(t, `AddReplica|Options.Contacts|Restore a backup|locked" replica=`, log.String(), "that is for those who manage replicas")
 	})

@@ -24,6 +24,7 @@ type Env struct {
 	cancel      context.CancelFunc // cancels Ctx
 	cancelClose context.CancelFunc // cancels CloseCtx
 	closing     atomic.Bool        // set by Finish; not a sync.Once, whose waiters would stop the clock of a synctest bubble
+	logsStop    atomic.Bool        // see LogStop
 	closed      chan struct{}      // closed when Finish is done
 
 	// Every API call reads the fields above without locking. The padding keeps them off the contended cache line of Mu.
@@ -88,6 +89,10 @@ func (e *Env) OnStop(f func()) {
 	e.onStop = append(e.onStop, f)
 }
 
+// LogStop makes Finish log that the node has stopped. A node can have several environments, and calls LogStop on the
+// environment that finishes last.
+func (e *Env) LogStop() { e.logsStop.Store(true) }
+
 // Finish completes the shutdown of a stopped node: it waits for the node's goroutines and then calls release. Only the
 // first call does this work; other calls wait for it and return nil.
 func (e *Env) Finish(release func() error) error {
@@ -99,6 +104,9 @@ func (e *Env) Finish(release func() error) error {
 	e.cancelClose()
 	e.Goroutines.Wait()
 	err := release()
+	if e.logsStop.Load() {
+		e.Log.Info("stopped")
+	}
 	logqueue.Flush(e.Log, logFlushTimeout)
 	return err
 }

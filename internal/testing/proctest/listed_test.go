@@ -30,7 +30,7 @@ import (
 type trapWriter role
 
 func trapLogger(r role) *slog.Logger {
-	return slog.New(slog.NewMultiHandler(testenv.Logger(nil).Handler(), slog.NewTextHandler(trapWriter(r), nil))).With("place", r.ID)
+	return slog.New(slog.NewMultiHandler(testenv.Logger(nil).Handler(), slog.NewTextHandler(trapWriter(r), &slog.HandlerOptions{Level: slog.LevelDebug}))).With("place", r.ID)
 }
 
 func (w trapWriter) Write(line []byte) (int, error) {

@@ -2,6 +2,7 @@ package scenarios
 
 import (
 	"fmt"
+	"log/slog"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -40,7 +41,8 @@ func inStarvedSim(t *testing.T, test func(t *testing.T, x *starvedSim)) {
 	x.starve(0)
 	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) {
 		id := o.ReplicaID
-		simtest.Loud(x.logs)(o)
+		x.logs[id] = new(testenv.Lines)
+		o.Logger = slog.New(slog.NewTextHandler(x.logs[id], &slog.HandlerOptions{Level: slog.LevelDebug}))
 		probe.InstallSchedulingDelay(o, func() time.Duration { return (*x.delayOf.Load())(id) })
 	}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
 		x.Sim, x.t, x.nodes = s, t, nodes
@@ -225,6 +227,7 @@ func TestStarvedOwnerHandsOverItsSlots(t *testing.T) {
 			return // the rest simulates many minutes
 		}
 		handed := strings.Count(x.logs[owner].String(), "owns a slot")
+		require.Positive(t, handed)
 		simtest.Elapse(rebalancing)
 		require.Equal(t, handed, strings.Count(x.logs[owner].String(), "owns a slot"), "none is given back while it is slow")
 		x.starve(0)

@@ -114,7 +114,7 @@ func TestHealingIsReported(t *testing.T) {
 			}
 		}
 		require.Equal(t, map[quorumlock.Step]uint64{quorumlock.StepAdded: 1, quorumlock.StepRemoved: 1, quorumlock.StepVotes: 1}, c.Nodes[0].Stats().MemberChanges)
-		for _, line := range []string{"admitted a replica with an empty data directory", "healed", "members changed"} {
+		for _, line := range []string{"joining under a new id", "healed", "members changed"} {
 			testenv.Eventually(t, line, func() bool { return log.Has(line, "replica=6") })
 		}
 	})

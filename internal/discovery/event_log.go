@@ -1,0 +1,59 @@
+package discovery
+
+import "log/slog"
+
+// logJoining logs that this instance follows the cluster of the instance at address.
+func (in *Instance) logJoining(address string) {
+	in.Log.Info("joining a cluster", "instance", in.nameOf(address))
+}
+
+// logVoterChanges logs each voter that was added or removed. Only the leader does so, which gives the logs of all
+// instances together one line for each change.
+func (l *leadership) logVoterChanges(before, after *cluster) {
+	in, oldVoters, newVoters := l.in, before.voters(), after.voters()
+	for _, m := range before.Members {
+		if _, stays := newVoters[m.ID]; !m.Voting || stays {
+			continue
+		}
+		why := "the previous leader or an operator has removed it"
+		if l.lastRemoval.id == m.ID {
+			why = l.lastRemoval.reason
+		}
+		in.Log.Info("voter removed", "instance", in.NameOfReplica(m.ID), "why", why, "voters", len(newVoters), "replica", m.ID)
+	}
+	for _, m := range after.Members {
+		if _, hadVote := oldVoters[m.ID]; m.Voting && !hadVote {
+			in.Log.Info("voter added", "instance", in.nameOf(m.Address), "voters", len(newVoters), "replica", m.ID)
+		}
+	}
+}
+
+// whyRetired says for the log why a voter that still runs gives up its vote.
+func (m instanceInfo) whyRetired() string {
+	if m.leaving {
+		return "it is shutting down"
+	}
+	return "its vote is not needed"
+}
+
+// logFailure logs a step that has failed. A step often fails until a new replica has caught up, so only failures that
+// persist are logged above Debug.
+func (l *leadership) logFailure(s step, err error) {
+	in := l.in
+	level, isDue := l.failing.advance(in.Env)
+	if !isDue {
+		level = slog.LevelDebug
+	}
+	in.Log.Log(in.Ctx, level, "a change of the members has failed: trying again",
+		"replica", s.id, "address", s.address, "instance", in.nameOf(s.address), "err", err)
+}
+
+// logNotResuming logs that the replica of the former process is discarded. That can cost the cluster its quorum, unless the
+// former process was shut down: the last instance to stop always leaves its replica behind.
+func (in *Instance) logNotResuming(why string, wasShutDown bool) {
+	level := slog.LevelWarn
+	if wasShutDown {
+		level = slog.LevelInfo
+	}
+	in.Log.Log(in.Ctx, level, notResuming, "why", why)
+}
