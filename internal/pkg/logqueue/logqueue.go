@@ -147,7 +147,9 @@ func (q *queue) writeLoop() {
 		enabled := sink.Enabled(e.ctx, e.record.Level)
 		e.handler.cacheEnabled(e.record.Level, enabled)
 		if enabled {
-			e.record.AddAttrs(Library())
+			if !e.handler.hasLibrary {
+				e.record.AddAttrs(Library()) // last, where it distracts least
+			}
 			_ = sink.Handle(e.ctx, e.record)
 		}
 	}
@@ -178,6 +180,7 @@ type handler struct {
 	// disabledUntil holds, for each of slog's four standard levels, the time since queue.start until which the level is
 	// cached as disabled. It is 0 if the level is enabled, or if the application's handler has not been asked yet.
 	disabledUntil [4]atomic.Int64
+	hasLibrary    bool // the sink has the attribute Library
 }
 
 // disabledUntilFor returns the element of disabledUntil for level, or nil if level is not one of slog's standard levels.
@@ -244,9 +247,13 @@ func (h *handler) WithGroup(name string) slog.Handler {
 	if name == "" {
 		return h
 	}
+	if !h.hasLibrary { // an attribute of the record would end up inside the group
+		h = h.derive(func(sink slog.Handler) slog.Handler { return sink.WithAttrs([]slog.Attr{Library()}) })
+		h.hasLibrary = true
+	}
 	return h.derive(func(sink slog.Handler) slog.Handler { return sink.WithGroup(name) })
 }
 
 func (h *handler) derive(wrap func(slog.Handler) slog.Handler) *handler {
-	return &handler{queue: h.queue, parent: h, wrap: wrap}
+	return &handler{queue: h.queue, parent: h, wrap: wrap, hasLibrary: h.hasLibrary}
 }

@@ -81,7 +81,7 @@ func TestOrderAndTime(t *testing.T) {
 		require.Empty(t, out.String())
 		s.gate.Unlock()
 		Flush(l, time.Second)
-		require.Equal(t, fmt.Sprintf("time=%s level=INFO msg=first a=1 g.b=2 g.logged_by=quorumlock\ntime=%s level=WARN msg=second a=3 err=x logged_by=quorumlock\n",
+		require.Equal(t, fmt.Sprintf("time=%s level=INFO msg=first a=1 logged_by=quorumlock g.b=2\ntime=%s level=WARN msg=second a=3 err=x logged_by=quorumlock\n",
 			stamp(first), stamp(first.Add(time.Hour))), out.String())
 	})
 }
