@@ -2,6 +2,7 @@ package session
 
 import (
 	"errors"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -44,7 +45,7 @@ var requestSteps = []struct {
 
 // newTestManager returns a manager without groups, whose lease clock stands still.
 func newTestManager(clk clock.Clock) *Manager {
-	return New(proc.New(proc.Config{Clock: clk, LeaseClock: func() time.Duration { return 0 }}), Config{}, acceptsAll{})
+	return New(proc.New(proc.Config{Log: slog.New(slog.DiscardHandler), Clock: clk, LeaseClock: func() time.Duration { return 0 }}), Config{}, acceptsAll{})
 }
 
 // acceptsAll is a backend that is only asked whether a command may be proposed.
