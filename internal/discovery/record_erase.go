@@ -1,0 +1,56 @@
+package discovery
+
+import (
+	"errors"
+	"fmt"
+)
+
+// eraseRecord keeps later processes from resuming a replica that the instance has given up for a founding, or that it has
+// failed to find.
+func (in *Instance) eraseRecord() error {
+	w := &in.recorder
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if in.Ctx.Err() != nil { // the file may be closed
+		return in.Err()
+	}
+	err := errors.Join(in.eraseUnreadRecords(), w.file.erase())
+	in.Changed.Notify() // recordLoop must write the known members again
+	if err == nil {
+		w.replica = nil
+		w.isResuming = false
+		return nil
+	}
+
+	// A list that is later than the record names every witness, and they accept too.
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	listAge := in.Uptime() - in.list.askedAt
+	mayHaveWitness := w.replica != nil && in.LeaseClock()-w.replica.LeaseClock-listAge < 2*maxAnswerAge
+	if mayHaveWitness || in.cfg.Engine.StaysListed || w.hasFormerListing {
+		return fmt.Errorf("its former replica could still be resumed, so repair its directory or replace the instance: %w", err)
+	}
+	return nil
+}
+
+// eraseUnreadRecords erases the records that this process has not taken over. The caller must hold recorder.mu.
+func (in *Instance) eraseUnreadRecords() error {
+	in.mu.Lock()
+	address := in.address
+	in.mu.Unlock()
+	if err := in.dir.eraseOrphanRecords(in.owner(address), in.cfg.Engine.NetNamespace); err != nil && in.cfg.Engine.StaysListed {
+		return err
+	}
+	f := &in.recorder.file
+	if f.file != nil || in.dir.isTemporary() {
+		return nil
+	}
+	dir := in.dir.lockedPath()
+	if dir == "" {
+		return removedError(in.cfg.Engine.Dir)
+	}
+	if err := f.open(dir); err != nil {
+		return err
+	}
+	return f.erase()
+}
