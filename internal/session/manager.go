@@ -54,6 +54,7 @@ type Manager struct {
 	defaultOpening              *pendingOpen  // set while the default session is being opened
 	numQueued                   int           // number of lock requests in requestQueued
 	idleSenders                 int           // number of sender goroutines that wait for work
+	lossLog                     lossLog
 	sessions                    map[uint64]*Session
 	lastSession, lastRequestSeq uint64                                              // last sequence numbers assigned to a session and to a lock request
 	stats                       *stats                                              // nil until the first call of Stats

@@ -156,14 +156,16 @@ func (g *Group) proposeExpiry(due Expired) {
 	g.ProposeAtVersion(minFormatVersion, e)
 }
 
-// ownerOf names the process whose lease has expired, by the owner of one of its sessions. That is its host and process ID,
-// unless the program has chosen another name.
+// ownerOf names the process whose lease has expired, by the owner of one of its expired sessions. That is its host and
+// process ID, unless the program has chosen another name.
 func (g *Group) ownerOf(expiry sessions.Expiry) (owner string) {
 	g.Machine.View(func(state lockfsm.View) {
 		if p := state.Registry().Process(expiry.Replica, expiry.Epoch); p != nil {
 			for s := range p.Sessions() {
-				owner = s.Owner
-				return
+				if s.TTL <= expiry.TTL {
+					owner = s.Owner
+					return
+				}
 			}
 		}
 	})
