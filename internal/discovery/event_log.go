@@ -1,6 +1,9 @@
 package discovery
 
-import "log/slog"
+import (
+	"log/slog"
+	"time"
+)
 
 // logJoining logs that this instance follows the cluster of the instance at address.
 func (in *Instance) logJoining(address string) {
@@ -56,4 +59,26 @@ func (in *Instance) logNotResuming(why string, wasShutDown bool) {
 		level = slog.LevelInfo
 	}
 	in.Log.Log(in.Ctx, level, notResuming, "why", why)
+}
+
+// lastInstanceAllowance is how long the last instance of a larger cluster may run before it warns of a cluster of one.
+// When a deployment stops, one instance is always the last. An instance that stays alone may be one side of a split brain.
+const lastInstanceAllowance = time.Minute
+
+// An aloneLog warns once for each period in which the instance is a cluster of one.
+type aloneLog struct {
+	since  time.Duration // the uptime at which the period began
+	warned bool
+}
+
+func (l *aloneLog) updateLocked(in *Instance) {
+	if !in.isAloneLocked() {
+		*l = aloneLog{since: in.Uptime()}
+		return
+	}
+	mayStopSoon := in.following.shared && in.Uptime()-l.since < lastInstanceAllowance
+	if !l.warned && !mayStopSoon {
+		in.Log.Warn(aloneWarning, "address", in.address)
+		l.warned = true
+	}
 }

@@ -13,7 +13,7 @@ func (in *Instance) exchangeLoop() {
 	const minPauseDivisor = 100 // keeps reports that contradict each other from causing a busy loop
 	var waiting, resuming, listProblem waitLog
 	rival, clock := waitLog{level: slog.LevelWarn}, waitLog{level: slog.LevelWarn}
-	wasAlone := false
+	var alone aloneLog
 	for interval := in.unit() / 4; in.sleepAtLeast(in.unit()/minPauseDivisor, interval, in.wake); {
 		in.mu.Lock()
 		in.checkPauseLocked()
@@ -34,7 +34,7 @@ func (in *Instance) exchangeLoop() {
 		if in.logsOutage { // "nothing can be locked" gives the same reason
 			reason = ""
 		}
-		isAlone, address := in.isAloneLocked(), in.address
+		alone.updateLocked(in)
 		in.mu.Unlock()
 		in.cfg.OnOutage(outage)
 		waiting.update(in.Env, "not ready", reason)
@@ -42,10 +42,6 @@ func (in *Instance) exchangeLoop() {
 		listProblem.update(in.Env, "the list of instances is unusable", listWarning)
 		rival.update(in.Env, "the list of instances leads to another cluster", rivalWarning)
 		clock.update(in.Env, "the clocks of the instances differ", clockWarning)
-		if isAlone && !wasAlone {
-			in.Log.Warn(aloneWarning, "address", address)
-		}
-		wasAlone = isAlone
 	}
 }
 

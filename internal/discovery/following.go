@@ -22,7 +22,7 @@ type following struct {
 	cancel  context.CancelFunc
 	ran     bool // the instance has learned that the cluster grants locks
 	adopted bool // the cluster was founded without the instance
-	shared  bool // another instance has followed the cluster too; only isAloneLocked reads it
+	shared  bool // another instance has followed the cluster too; only the log depends on it
 
 	leader   string        // its address, or ""
 	quorumAt time.Duration // when a replica last reported a quorum

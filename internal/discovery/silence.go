@@ -30,20 +30,29 @@ func (in *Instance) exchangeErrorLocked(address string) error {
 
 // describeSilenceLocked says why there is no report from the addresses. There must be at least one.
 func (in *Instance) describeSilenceLocked(addresses []string) health.Message {
-	var names []string
-	for _, address := range addresses {
-		name, err := in.nameOf(address), in.exchangeErrorLocked(address)
-		if peer.IsRejected(err) || errors.As(err, new(wrongResponse)) { // a restart would not help
-			return health.Message{
-				Problem: name + " responds with an error: " + peer.Printable(err.Error()),
-				Step:    "If this lasts, compare the options, certificates and discovery lists of the instances",
-			}
-		}
-		names = append(names, name)
+	respondsWithError := func(address string) bool {
+		err := in.exchangeErrorLocked(address)
+		return peer.IsRejected(err) || errors.As(err, new(wrongResponse))
 	}
-	m := health.Message{Problem: health.DescribeSilence(names)}
+	var silent []string
+	for _, address := range addresses {
+		if !respondsWithError(address) {
+			silent = append(silent, in.nameOf(address))
+		}
+	}
+	if i := slices.IndexFunc(addresses, respondsWithError); i >= 0 { // it comes first, since a restart would not help
+		m := health.Message{
+			Problem: in.nameOf(addresses[i]) + " responds with an error: " + peer.Printable(in.exchangeErrorLocked(addresses[i]).Error()),
+			Step:    "If this lasts, compare the options, certificates and discovery lists of the instances",
+		}
+		if len(silent) > 0 {
+			m.Details = health.DescribeSilence(silent)
+		}
+		return m
+	}
+	m := health.Message{Problem: health.DescribeSilence(silent)}
 	if err := in.exchangeErrorLocked(addresses[0]); err != nil {
-		m.Details = peer.Printable(names[0] + ": " + describeExchangeError(err) + listenHint(addresses[0], err))
+		m.Details = peer.Printable(silent[0] + ": " + describeExchangeError(err) + listenHint(addresses[0], err))
 	}
 	return m
 }

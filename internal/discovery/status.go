@@ -146,13 +146,14 @@ func (in *Instance) tlsWarningLocked() string {
 		}
 		err := in.exchangeErrorLocked(address)
 		// The proxy of a dead instance closes the connection too, but does not respond to the plaintext of noteDialError.
-		respondsToPlaintext := in.rollout.outcomes[address] == outcomeMismatch
+		// Only an instance that tracks a rollout sends that plaintext.
+		mayBeInstance := !in.needsOutcomeLocked(address) || in.rollout.outcomes[address] == outcomeMismatch
 		switch differs := peer.IsTLSMismatch(err) || t.RefusedForTLS(address); {
 		case differs && in.cfg.Engine.Certificates != nil:
 			return health.Advise("Options.TLS is set here, but not at "+in.nameOf(address), health.TLSAdvice)
 		case differs:
 			return health.Advise("Options.TLS is set at "+in.nameOf(address)+", but not here", health.TLSAdvice)
-		case peer.MayLackTLS(err) && respondsToPlaintext && suspicion == "" && !in.following.ran:
+		case peer.MayLackTLS(err) && mayBeInstance && suspicion == "" && !in.following.ran:
 			suspicion = health.Advise("Options.TLS is set here, and "+in.nameOf(address)+" closes the connection, as an instance without TLS may", health.TLSAdvice)
 		}
 	}
@@ -164,12 +165,9 @@ const aloneWarning = "cluster of one: the discovery list has only this instance,
 
 // isAloneLocked reports whether the instance runs a cluster by itself, and knows of no other instance. Several such
 // clusters all look healthy.
-//
-// The last instance of a larger cluster does not count, since the others have merely stopped. If the list has gone wrong
-// meanwhile, the next instance to start bootstraps a cluster of its own, and warns.
 func (in *Instance) isAloneLocked() bool {
 	f := &in.following
-	if f.shared || in.leaving {
+	if in.leaving {
 		return false
 	}
 	return f.ran && f.leader == in.address && len(f.cluster.Members) == 1 && in.listsOnlyItselfLocked()

@@ -38,7 +38,7 @@ func (r Report) NextStep() string {
 		return r.stepForCause()
 	case r.Level == locktype.HealthStarting && r.Cause == NoFounder: // it may not have reached the running cluster yet
 		return r.stepForCause()
-	case r.Level == locktype.HealthNoMajority && r.Cause == BadList:
+	case r.Level == locktype.HealthNoMajority && (r.Cause == BadList || r.Cause == NoCluster):
 		return step + ". " + keepListed
 	}
 	return step + "."
@@ -143,7 +143,8 @@ func recoveryAdvice(lost *raft.LostQuorum) string {
 	if *lost != (raft.LostQuorum{}) {
 		step = peer.Printable("run `"+errs.BackupCommand(lost.Dir)+"` "+where) + " (or on the survivor with the newest log)"
 	}
-	return "Start the replicas that still have their disks, and check the network to them. " +
+	return "Start the replicas that still have their disks, and keep their directories. " +
+		"If they are running, check the network: they may have a quorum without this replica. " +
 		"If most disks are permanently lost, stop all replicas, " + step +
 		", set the old directories aside, and start all replicas with the same backup file as Options.Restore (QUORUMLOCK_RESTORE) and a new " +
 		"Options.Cluster (QUORUMLOCK_CLUSTER). Leave out Options.Join (QUORUMLOCK_JOIN). With neither a disk nor a backup, " +

@@ -200,6 +200,7 @@ func TestNextStepFitsTheDeployment(t *testing.T) {
 		{instance(hosts(replica(5, 2))), "takes over a lost vote", "directory"},
 		{replica(5, 1), "Start the unreachable", "Do not restart"},
 		{replica(5, 3), "Restore a backup only if", "empty"},
+		{replica(5, 3, wiped), "they may have a quorum without this replica. If most disks", "members replace"},
 		{replica(5, 3, members), "Options.Contacts. Restore a backup only if", "members replace"},
 		{instance(leaderless(9*s, NoCluster)), "power it off and then remove its pods. Never force-delete a pod", "backup"},
 		{instance(hosts(replica(3, 2))), "Restart instances that have crashed", "backup"},

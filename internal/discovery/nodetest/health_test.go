@@ -108,3 +108,17 @@ func TestFirstInstanceWithJoinSuspectsNoElection(t *testing.T) {
 		require.Contains(t, diagnose(in).NextStep(), "start one instance without Join")
 	})
 }
+
+func TestInstanceThatRejectsHidesNoSilentInstance(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(0))
+		first, misnamed, dead := d.Schedule(), d.Schedule(), d.Schedule()
+		d.Start(first)
+		d.Configure = func(o *quorumlock.Options) { o.Cluster = "other" }
+		d.Start(misnamed)
+
+		first.AwaitSummary(quorumlock.HealthNoMajority, misnamed.Address+" responds with an error")
+		require.Contains(t, first.Status().Health.Summary, dead.Address+" does not respond")
+		require.Contains(t, diagnose(first).NextStep(), "Never force-delete a pod")
+	})
+}

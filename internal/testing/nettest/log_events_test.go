@@ -131,6 +131,25 @@ func TestListThatGoesWrongLaterWarnsOfAClusterOfOne(t *testing.T) {
 	})
 }
 
+// The other instances list each other, so only the former voter can tell that something is wrong.
+func TestInstanceThatStaysAloneWarnsOfAClusterOfOne(t *testing.T) {
+	withLog(t, testcluster.Discover(2), func(t *testing.T, c *testcluster.Cluster, log *testenv.Lines) {
+		voter := c.Voters()[0]
+		others := append(c.Except(voter), c.Schedule())
+		c.Partition(voter)
+		c.List.AnswerWith(func(n *testcluster.Node) ([]string, error) {
+			if n == voter {
+				return testcluster.Addresses(voter), nil
+			}
+			return testcluster.Addresses(others...), nil
+		})
+		c.Start(others[1])
+		time.Sleep(3 * time.Minute)
+		require.Contains(t, voter.Warnings(), "cluster of one")
+		require.Equal(t, 1, log.Count("level=WARN", "cluster of one", "node="+voter.Name), log)
+	})
+}
+
 func TestPeerThatStaysShutDownIsLoggedAsLost(t *testing.T) {
 	withLog(t, testcluster.Peers(3), func(t *testing.T, c *testcluster.Cluster, log *testenv.Lines) {
 		shutDown(c, time.Minute, c.Nodes[0])
@@ -179,5 +198,21 @@ func TestLostLocksAreLoggedOnce(t *testing.T) {
 		require.True(t, log.Has("lock lost", "lock=limited"), log)
 		require.True(t, log.Has("session lost", second.Session().ID().String()), log)
 		require.Equal(t, 3, log.Count("level=WARN"), log)
+	})
+}
+
+func TestManyLostLocksDoNotFloodTheLog(t *testing.T) {
+	withLog(t, testcluster.Peers(3), func(t *testing.T, c *testcluster.Cluster, log *testenv.Lines) {
+		n := c.Nodes[0]
+		var lost sync.WaitGroup
+		for i := range 100 {
+			lost.Go(func() { <-n.Hold(fmt.Sprint("burst/", i), quorumlock.MaxHold(5*time.Second)).Done() })
+		}
+		lost.Wait()
+		<-n.Hold("later", quorumlock.MaxHold(5*time.Second)).Done()
+		synctest.Wait()
+
+		require.Equal(t, 1, log.Count("lock lost", "lock=burst/"), log)
+		require.True(t, log.Has("lock lost", "lock=later", "repeated=99"), log)
 	})
 }
