@@ -79,7 +79,7 @@ func TestDNS(t *testing.T) {
 	require.ErrorContains(t, err, `"app-peers": must be host:port`)
 	_, err = DNS("app-peers.test:7000")(t.Context())
 	require.ErrorContains(t, err, "app-peers.test")
-	require.ErrorContains(t, err, "also for one that is not ready")
+	require.ErrorContains(t, err, "a record for every instance, ready or not")
 }
 
 func TestDNSRefusesOnlyImpossibleNames(t *testing.T) {

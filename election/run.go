@@ -154,6 +154,9 @@ func (r *runner) runTerm(ctx context.Context, t *Term) (action, error) {
 			}
 		}
 		err := t.releaseLock(detached) // after a handover, this only waits for the cluster to confirm it
+		if errors.Is(err, quorumlock.ErrLost) && errors.Is(context.Cause(t.ctx), quorumlock.ErrLost) {
+			err = quorumlock.ErrLost // the cause has the details
+		}
 		r.log.Info("term ended", "token", t.Token(), "cause", context.Cause(t.ctx), "release", err)
 		watchers.Wait()
 	}()

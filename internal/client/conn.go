@@ -170,7 +170,7 @@ func (c *Conn) serveLink(l establishedLink) {
 	m.Log.Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelInfo), "linked to a replica", "replica", replica)
 	if client := l.welcome.Client; client != m.ID() || c.sessionsLost {
 		c.sessionsLost = false
-		c.log.Warn("the cluster has forgotten this client: starting a new incarnation", "client", client.Replica)
+		c.log.Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelWarn), "the cluster has forgotten this client: starting a new incarnation", "client", client.Replica)
 		m.BeginIncarnation(client, c.hello.FirstBatch)
 	}
 	m.SetPath(relayOf(stream), replica)

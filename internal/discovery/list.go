@@ -235,7 +235,7 @@ func (in *Instance) discover(timeout *raft.Timeout) ([]string, error) {
 		}
 	}
 	if attempt.End(in.Uptime()-start, err == nil); err != nil {
-		return nil, fmt.Errorf("the call of Discover fails: %w", err)
+		return nil, fmt.Errorf("discovery has failed: %w", err)
 	}
 	in.mu.Lock()
 	in.list.recordRooted(answer)

@@ -41,9 +41,10 @@ func (in *Instance) describeSilenceLocked(addresses []string) health.Message {
 		}
 	}
 	if i := slices.IndexFunc(addresses, respondsWithError); i >= 0 { // it comes first, since a restart would not help
+		err := in.exchangeErrorLocked(addresses[i])
 		m := health.Message{
-			Problem: in.nameOf(addresses[i]) + " responds with an error: " + peer.Printable(in.exchangeErrorLocked(addresses[i]).Error()),
-			Step:    "If this lasts, compare the options, certificates and discovery lists of the instances",
+			Problem: in.nameOf(addresses[i]) + " responds with an error: " + peer.Printable(err.Error()),
+			Step:    stepForError(err),
 		}
 		if len(silent) > 0 {
 			m.Details = health.DescribeSilence(silent)
@@ -55,6 +56,14 @@ func (in *Instance) describeSilenceLocked(addresses []string) health.Message {
 		m.Details = peer.Printable(silent[0] + ": " + describeExchangeError(err) + listenHint(addresses[0], err))
 	}
 	return m
+}
+
+// stepForError returns what to do about an instance that has responded with err.
+func stepForError(err error) string {
+	if rejection, ok := errors.AsType[*peer.Rejection](err); ok && rejection.Code == peer.CodeWrongCluster {
+		return "Give all instances the same Options.Cluster, or undo the update that has changed it"
+	}
+	return "If this lasts, compare the options, certificates and discovery lists of the instances"
 }
 
 // silenceObstacleLocked says that a founding waits for the addresses. It does not mention that they could leave the

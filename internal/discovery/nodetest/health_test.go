@@ -119,6 +119,8 @@ func TestInstanceThatRejectsHidesNoSilentInstance(t *testing.T) {
 
 		first.AwaitSummary(quorumlock.HealthNoMajority, misnamed.Address+" responds with an error")
 		require.Contains(t, first.Status().Health.Summary, dead.Address+" does not respond")
+		require.Contains(t, first.Status().Health.Summary, `Options.Cluster is "other" at the refusing instance`)
+		require.Contains(t, diagnose(first).NextStep(), "the same Options.Cluster")
 		require.Contains(t, diagnose(first).NextStep(), "Never force-delete a pod")
 	})
 }

@@ -77,7 +77,7 @@ func (t *Transport) checkInstanceHello(conn net.Conn, payload []byte) (h instanc
 		return h, &Rejection{Code: CodeBadCertificate, Text: err.Error()}
 	}
 	if h.Cluster != t.cfg.Self.Cluster {
-		return h, &Rejection{Code: CodeWrongCluster, Text: fmt.Sprintf("Options.Cluster is %q at one end and %.128q at the other", t.cfg.Self.Cluster, h.Cluster)}
+		return h, &Rejection{Code: CodeWrongCluster, Text: fmt.Sprintf("Options.Cluster is %q at the refusing instance, and %.128q at the other", t.cfg.Self.Cluster, h.Cluster)}
 	}
 	return h, nil
 }

@@ -49,7 +49,7 @@ func (s sources) lookup(ctx context.Context, host string) ([]netip.Addr, error) 
 func (s sources) askSystem(ctx context.Context, host string) ([]netip.Addr, error) {
 	answer, err := s.system.LookupIPAddr(ctx, host) // unlike LookupNetIP, it keeps zones
 	if err != nil {
-		return nil, fmt.Errorf("%w. The name must have a record for every instance, also for one that is not ready", err)
+		return nil, fmt.Errorf("%w. The name must have a record for every instance, ready or not", err)
 	}
 	var ips []netip.Addr
 	for _, a := range answer {

@@ -181,6 +181,20 @@ func TestInstanceLogsAnOutageUnderOneMessage(t *testing.T) {
 	})
 }
 
+func TestReplacedClusterIsLoggedOnce(t *testing.T) {
+	withLog(t, testcluster.Discover(3), func(t *testing.T, c *testcluster.Cluster, log *testenv.Lines) {
+		survivor := c.Nodes[0]
+		c.Crash(c.Except(survivor)...)
+		c.List.AnswerWith(func(*testcluster.Node) ([]string, error) { return testcluster.Addresses(survivor), nil })
+		time.Sleep(time.Minute)
+		survivor.Hold("a")
+
+		require.Equal(t, 1, log.Count("level=WARN", "a new cluster replaces"), log)
+		require.False(t, log.Has("another cluster"), "that reads like a split brain: %s", log)
+		require.False(t, log.Has("forgotten this client"), log)
+	})
+}
+
 func TestLostLocksAreLoggedOnce(t *testing.T) {
 	withLog(t, testcluster.Peers(3), func(t *testing.T, c *testcluster.Cluster, log *testenv.Lines) {
 		n, audit := c.Nodes[0], quorumlock.Audit{By: "operator", Reason: "test"}
