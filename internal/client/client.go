@@ -305,7 +305,7 @@ func (c *Client) beforeQuery() {}
 // adjustLogLevel lowers the level to debug during an outage, when links keep breaking and the health log already
 // reports the cause. It always does so for an instance, whose link follows the voters, which log their own changes.
 func (c *Client) adjustLogLevel(usual slog.Level) slog.Level {
-	if isInstance := c.hosted != nil; isInstance {
+	if c.isInstance {
 		return slog.LevelDebug
 	}
 	// PollSinceContact checks for contact with a quorum now, and returns the time since such a check last succeeded.

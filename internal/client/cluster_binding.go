@@ -233,7 +233,7 @@ func (c *Client) skipForeign(w *protocol.Welcome) error {
 // that cluster.
 func (c *Client) rebindToNewCluster(w *protocol.Welcome) {
 	other := clusterOf(w)
-	if c.hosted == nil { // an instance has logged the replacement already
+	if !c.isInstance {
 		c.log.Warn("this client's cluster was replaced: switching to the new cluster", "err", fmt.Errorf("%w: %s", errForeign, other))
 	}
 	// Ask for a new client number, higher than any that this client has had.

@@ -39,6 +39,7 @@ type Conn struct {
 	scheduling *proc.SchedulingMeter
 	log        *slog.Logger  // for warnings about handshakes
 	retryNow   chan struct{} // ends the wait between two attempts to connect; may be nil
+	isInstance bool          // an instance logs outages and new clusters itself
 
 	// Only the goroutine that connects, of which there is one at a time, writes these fields.
 	hello            protocol.Hello
@@ -170,7 +171,9 @@ func (c *Conn) serveLink(l establishedLink) {
 	m.Log.Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelInfo), "linked to a replica", "replica", replica)
 	if client := l.welcome.Client; client != m.ID() || c.sessionsLost {
 		c.sessionsLost = false
-		c.log.Log(m.Ctx, c.hooks.adjustLogLevel(slog.LevelWarn), "the cluster has forgotten this client: starting a new incarnation", "client", client.Replica)
+		if !c.isInstance {
+			c.log.Warn("the cluster has forgotten this client: starting a new incarnation", "client", client.Replica)
+		}
 		m.BeginIncarnation(client, c.hello.FirstBatch)
 	}
 	m.SetPath(relayOf(stream), replica)

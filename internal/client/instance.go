@@ -22,6 +22,7 @@ type InstanceClient struct {
 func NewInstanceClient(cfg Config, groups int, route link.Route, hosted func(protocol.ClusterRef) *HostedReplica) *InstanceClient {
 	c := newClient(cfg, route)
 	c.retryNow, c.hosted = make(chan struct{}, 1), hosted
+	c.isInstance = true
 	c.checkReplaced = func(w *protocol.Welcome) error {
 		if !w.WouldAccept {
 			return errors.New(w.RejectReason)

@@ -146,8 +146,9 @@ func (in *Instance) tlsWarningLocked() string {
 		}
 		err := in.exchangeErrorLocked(address)
 		// The proxy of a dead instance closes the connection too, but does not respond to the plaintext of noteDialError.
-		// Only an instance that tracks a rollout sends that plaintext.
-		mayBeInstance := !in.needsOutcomeLocked(address) || in.rollout.outcomes[address] == outcomeMismatch
+		// Only an instance that tracks a rollout sends that plaintext. With Join, a guess would hide the step that ends an outage.
+		mayGuess := !in.needsOutcomeLocked(address) && !in.cfg.Engine.Join
+		mayBeInstance := mayGuess || in.rollout.outcomes[address] == outcomeMismatch
 		switch differs := peer.IsTLSMismatch(err) || t.RefusedForTLS(address); {
 		case differs && in.cfg.Engine.Certificates != nil:
 			return health.Advise("Options.TLS is set here, but not at "+in.nameOf(address), health.TLSAdvice)

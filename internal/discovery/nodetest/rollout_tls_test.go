@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -91,5 +92,13 @@ func TestProxyOfADeadInstanceIsNoTLSMismatch(t *testing.T) {
 		in := d.Add(1)[0]
 		require.Contains(t, requireProbeFails(in, 15*time.Second), "no majority: "+dead.Address+" does not respond. Next step: Restart")
 		require.NotContains(t, in.Warnings(), "Options.TLS")
+
+		d.Terminate(in)
+		withTLS := d.Configure
+		d.Configure = func(o *quorumlock.Options) {
+			withTLS(o)
+			o.Join = true
+		}
+		d.Add(1)[0].AwaitSummary(quorumlock.HealthNoMajority, "Join is set")
 	})
 }
