@@ -196,7 +196,7 @@ func (c *holdConn) acquire(ctx context.Context) (res acquireResult) {
 func (c *holdConn) serve(ctx context.Context) {
 	if limit := (*node.Node)(c.h.node).SessionManager().MaxRemoteLease(); limit > 0 && c.lease > limit {
 		c.write(api.HoldAnswer{State: api.HoldRefused, MaxLease: limit.Milliseconds(), Error: fmt.Sprintf(
-			"the lease is %v: must be at most %v with Options.Discover, since a newly founded cluster may wait no longer", c.lease, limit)})
+			"the lease is %v: must be at most %v with Options.Discover, since a new cluster waits only that long for old locks", c.lease, limit)})
 		return
 	}
 	c.readDone = make(chan struct{})

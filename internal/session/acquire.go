@@ -45,7 +45,7 @@ func (s *Session) routeAcquire(ctx context.Context, names []string, wait bool, o
 	}
 	if delay := r.Options.Delay; s.maxLockDelay > 0 && delay > s.maxLockDelay {
 		return nil, check.Invalid("LockDelay", delay.String(), fmt.Sprintf(
-			"must be at most %v in a RemoteClient or resumed session with Options.Discover, since a newly founded cluster may wait no longer", s.maxLockDelay))
+			"must be at most %v in a RemoteClient or resumed session with Options.Discover, since a new cluster waits only that long for old locks", s.maxLockDelay))
 	}
 	return s.manager.router.Route(ctx, s, r, wait)
 }
