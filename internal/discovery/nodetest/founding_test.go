@@ -196,7 +196,7 @@ func TestBadListFoundsNothing(t *testing.T) {
 	type answer = func(d *testcluster.Cluster, in *testcluster.Node, call int) ([]string, error)
 	for text, bad := range map[string]answer{
 		"is empty": func(*testcluster.Cluster, *testcluster.Node, int) ([]string, error) { return nil, nil },
-		"fails: server is down": func(*testcluster.Cluster, *testcluster.Node, int) ([]string, error) {
+		"discovery has failed: server is down": func(*testcluster.Cluster, *testcluster.Node, int) ([]string, error) {
 			return nil, errors.New("server is down")
 		},
 		`"app-1": must be host:port`: func(*testcluster.Cluster, *testcluster.Node, int) ([]string, error) { return []string{"app-1"}, nil },
