@@ -140,8 +140,8 @@ func (in *Instance) leaveAddressLocked() {
 
 	// A cluster that never ran has no member but its founder, so nobody needs to wait for a list that names a successor.
 	f := &in.following
-	if !f.ran && f.cluster.voters()[founderID] == in.address {
-		delete(in.sightings, memberKey{f.cluster.ID, founderID})
+	if !f.ran && f.cluster.Voters()[FounderID] == in.address {
+		delete(in.sightings, memberKey{f.cluster.ID, FounderID})
 		in.abandonLocked()
 	}
 }

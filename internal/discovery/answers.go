@@ -13,8 +13,8 @@ import (
 // named, and be named again after another 30 s. The rest is a margin.
 const sampleTime = 3 * maxAnswerAge
 
-// A sharedAnswer is an answer of Discover that may take the place of earlier ones. It is immutable.
-type sharedAnswer struct {
+// A SharedAnswer is an answer of Discover that may take the place of earlier ones. It is immutable.
+type SharedAnswer struct {
 	From      string   `json:"from"` // the instance that got it
 	Addresses []string `json:"addresses"`
 	Added     []string `json:"added"`             // those of them that a cached answer may still lack
@@ -23,7 +23,7 @@ type sharedAnswer struct {
 
 // replaces reports whether a is later than answer, provided that all its addresses have a running
 // instance. A founding checks that. members are the addresses that only an instance's own answer may show to be gone.
-func (a *sharedAnswer) replaces(answer, members []string) bool {
+func replaces(a *SharedAnswer, answer, members []string) bool {
 	if !slices.Contains(answer, a.From) {
 		return false
 	}
@@ -99,12 +99,12 @@ func (h *answerHistory) isOld(address string) bool {
 }
 
 // share returns the latest answer of the instance at from, or nil if it may be a sample or can replace no other.
-func (h *answerHistory) share(from string) *sharedAnswer {
+func (h *answerHistory) share(from string) *SharedAnswer {
 	added := slices.DeleteFunc(slices.Clone(h.latest), h.isOld)
 	if h.askedAt-h.consistentSince < sampleTime || len(added) == 0 || !slices.Contains(h.latest, from) {
 		return nil
 	}
-	return &sharedAnswer{From: from, Addresses: h.latest, Added: added, Removed: without(slices.Sorted(maps.Keys(h.named)), h.latest)}
+	return &SharedAnswer{From: from, Addresses: h.latest, Added: added, Removed: without(slices.Sorted(maps.Keys(h.named)), h.latest)}
 }
 
 // latestAnswer returns the answer that was requested at askedAt or, during a long outage, a later one in its place.
@@ -121,7 +121,7 @@ func (in *Instance) latestAnswer(answer []string, askedAt time.Duration) []strin
 	direct, relayed := in.sharedAnswersLocked()
 	all, latest, members := slices.Concat(direct, relayed), answer, in.sightings.addresses()
 	for _, a := range all {
-		if a.replaces(answer, members) && a.replaces(latest, members) {
+		if replaces(a, answer, members) && replaces(a, latest, members) {
 			latest = a.Addresses
 		}
 	}
@@ -134,7 +134,7 @@ func (in *Instance) latestAnswer(answer []string, askedAt time.Duration) []strin
 }
 
 // lowestWith returns the answer with these addresses that is from the lowest address, or nil.
-func lowestWith(answers []*sharedAnswer, addresses []string) (lowest *sharedAnswer) {
+func lowestWith(answers []*SharedAnswer, addresses []string) (lowest *SharedAnswer) {
 	for _, a := range answers {
 		if slices.Equal(a.Addresses, addresses) && (lowest == nil || a.From < lowest.From) {
 			lowest = a
@@ -144,7 +144,7 @@ func lowestWith(answers []*sharedAnswer, addresses []string) (lowest *sharedAnsw
 }
 
 // sharedAnswersLocked returns the answers that this instance and those in contact with it share, and those that they relay.
-func (in *Instance) sharedAnswersLocked() (direct, relayed []*sharedAnswer) {
+func (in *Instance) sharedAnswersLocked() (direct, relayed []*SharedAnswer) {
 	// Whoever shares an answer may have to found by it. With Join, its list need not even be right.
 	if !in.cfg.Engine.Join && in.Uptime() >= in.hostAfter && in.Uptime()-in.following.quorumAt >= maxAnswerAge {
 		if own := in.list.history.share(in.address); own != nil {

@@ -89,7 +89,7 @@ func (in *Instance) leadClocksLocked() {
 	}
 	var followers []string
 	for address, c := range in.contacts {
-		if c.report != nil && c.report.follows(f.cluster) {
+		if c.report != nil && c.report.Follows(f.cluster) {
 			followers = append(followers, address)
 		}
 	}
@@ -98,10 +98,10 @@ func (in *Instance) leadClocksLocked() {
 }
 
 // readClockLocked takes in the clocks in r, which answers a request that was sent at askedAt on the lease clock.
-func (in *Instance) readClockLocked(r *report, askedAt time.Duration) {
+func (in *Instance) readClockLocked(r *Report, askedAt time.Duration) {
 	now := in.LeaseClock()
 	in.contactLocked(r.Address).clock = reading{r.Clock, askedAt, now}
-	if f := &in.following; r.Address == f.leader && r.follows(f.cluster) {
+	if f := &in.following; r.Address == f.leader && r.Follows(f.cluster) {
 		in.clocks.set(reading{r.AgreedTime, askedAt, now}, "")
 	}
 }

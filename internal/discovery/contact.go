@@ -13,10 +13,10 @@ import (
 
 // A contact is what this instance knows of another address. Instance.mu guards it, and its times are uptimes.
 type contact struct {
-	report          *report  // the latest one; nil before the first
+	report          *Report  // the latest one; nil before the first
 	listsUs         bool     // message.ListsYou of that report
 	listsOurCluster bool     // and its ListsYourCluster
-	promise         *promise // and its Promise, if that is to this process
+	promise         *Promise // and its Promise, if that is to this process
 	promisedTo      string   // the latest process at the address to which this instance has made one
 	heardAt         time.Duration
 	answeringSince  time.Duration // of the first report after the latest silence
@@ -67,7 +67,7 @@ func (in *Instance) silenceLimit() time.Duration {
 
 // reportFromLocked returns the current report of the instance at address, which may be this one, or nil if it does not
 // answer.
-func (in *Instance) reportFromLocked(address string) *report {
+func (in *Instance) reportFromLocked(address string) *Report {
 	if address == in.address {
 		return in.reportLocked()
 	}
@@ -115,7 +115,7 @@ func (in *Instance) startExchangeLocked(address string) {
 	}
 	stream := c.takeStream(in.Uptime())
 	in.Go(func() {
-		_, stream, _ = in.exchange(in.Ctx, address, stream, message{}) // it records the error
+		_, stream, _ = in.exchange(in.Ctx, address, stream, Message{}) // it records the error
 		in.releaseStream(c, stream)
 	})
 }
@@ -146,7 +146,7 @@ func (in *Instance) takeOpenStream(ctx context.Context, address string) (*contac
 //
 // The steps of a handover prefer the open stream, because the sidecar of a terminating pod may allow no new connection.
 // Other requests dial. An invitation must fail behind such a sidecar, since the new replica could not reach its leader.
-func (in *Instance) call(ctx context.Context, address string, request message) (message, error) {
+func (in *Instance) call(ctx context.Context, address string, request Message) (Message, error) {
 	var owner *contact
 	var s *peer.Stream
 	if isHandover := request.Promote != 0 || request.Retire != 0; isHandover {
@@ -170,7 +170,7 @@ func (in *Instance) call(ctx context.Context, address string, request message) (
 // exchange sends request with this instance's report over s, or over a new stream if s is nil, and takes in the report
 // of the response. It returns the stream unless it fails. It needs no timeout, since a stream closes when its other end
 // falls silent.
-func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream, request message) (response message, _ *peer.Stream, err error) {
+func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream, request Message) (response Message, _ *peer.Stream, err error) {
 	startedAt, isNew := in.Uptime(), s == nil
 	if isNew {
 		if s, err = in.dial(ctx, address); err != nil && ctx.Err() == nil {
@@ -180,8 +180,8 @@ func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream
 	askedAt := in.LeaseClock()
 	if err == nil {
 		defer context.AfterFunc(ctx, s.Close)()
-		if err = send(s, in.withReport(request, address)); err == nil {
-			response, err = receiveResponse(s, request)
+		if err = Send(s, in.withReport(request, address)); err == nil {
+			response, err = ReceiveResponse(s, request)
 		}
 	}
 	if err == nil {
@@ -217,7 +217,7 @@ func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream
 }
 
 // withReport adds this instance's report to a message for the instance at address.
-func (in *Instance) withReport(m message, address string) message {
+func (in *Instance) withReport(m Message, address string) Message {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	m.Report, m.ListsYou, m.Stalled = in.reportLocked(), in.list.has(address), in.rollout.stalled
@@ -230,7 +230,7 @@ func (in *Instance) withReport(m message, address string) message {
 // serve handles the requests that another instance sends over a stream.
 func (in *Instance) serve(s *peer.Stream) {
 	for {
-		request, err := receive(s)
+		request, err := ReceiveRequest(s)
 		switch {
 		case err != nil:
 			return
@@ -241,14 +241,14 @@ func (in *Instance) serve(s *peer.Stream) {
 			in.serveCall(request.Call, s)
 			return
 		case request.Table:
-			_ = send(s, message{Rows: in.knownRows()}) // after a failure, the next receive fails too
+			_ = Send(s, Message{Rows: in.knownRows()}) // after a failure, the next receive fails too
 			continue
 		case request.Report == nil:
 			return
 		}
 		in.noteMessage(request.Report.Address, &request)
 		in.observe(&request)
-		var response message
+		var response Message
 		switch {
 		case request.Proposal != nil:
 			response.Carryover, err = in.accept(in.Ctx, request.Proposal)
@@ -262,7 +262,7 @@ func (in *Instance) serve(s *peer.Stream) {
 		if err != nil {
 			response.Refusal = err.Error()
 		}
-		if send(s, in.withReport(response, request.Report.Address)) != nil {
+		if Send(s, in.withReport(response, request.Report.Address)) != nil {
 			return
 		}
 	}

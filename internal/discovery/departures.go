@@ -24,7 +24,7 @@ type memberKey struct {
 
 // A sighting is what an instance knows about the time since which a member has been listed.
 type sighting struct {
-	cluster *cluster
+	cluster *Cluster
 	address string
 	since   time.Duration // an uptime of this instance at which the member's process had started; may be negative
 	digest  string        // of the latest answer that the member itself is known to have got
@@ -35,8 +35,8 @@ type sighting struct {
 	mayFound     bool // the member has reported that it could found a cluster
 }
 
-// A sightingReport passes on a sighting.
-type sightingReport struct {
+// A Sighting passes on a sighting.
+type Sighting struct {
 	Age   time.Duration `json:"age"`
 	List  string        `json:"list,omitempty"`
 	Ended bool          `json:"ended,omitempty"` // the sender's list shows that the member has ended
@@ -54,11 +54,11 @@ func (s *sighting) hasDeparted(l *list) bool {
 type sightings map[memberKey]*sighting
 
 // setMembers records the present members of c, given as addresses by replica ID.
-func (all sightings) setMembers(c *cluster, members map[uint64]string, now time.Duration) {
+func (all sightings) setMembers(c *Cluster, members map[uint64]string, now time.Duration) {
 	maps.DeleteFunc(all, func(key memberKey, s *sighting) bool {
 		_, isMember := members[key.replica]
 		// A founder that makes another proposal reports what became of its earlier ones.
-		isSuperseded := s.cluster.Version == 0 && c.Version == 0 && s.address == members[founderID]
+		isSuperseded := s.cluster.Version == 0 && c.Version == 0 && s.address == members[FounderID]
 		return key.cluster == c.ID && !isMember || key.cluster != c.ID && isSuperseded
 	})
 	for id, address := range members {
@@ -71,19 +71,19 @@ func (all sightings) setMembers(c *cluster, members map[uint64]string, now time.
 }
 
 // forgetBefore drops the members of the clusters that were founded before c, which is running.
-func (all sightings) forgetBefore(c *cluster) {
-	maps.DeleteFunc(all, func(_ memberKey, s *sighting) bool { return c.newerThan(s.cluster) })
+func (all sightings) forgetBefore(c *Cluster) {
+	maps.DeleteFunc(all, func(_ memberKey, s *sighting) bool { return c.NewerThan(s.cluster) })
 }
 
 // learn takes in what r says about the members of its cluster. own is this instance's list.
-func (all sightings) learn(r *report, own *list, now time.Duration) {
+func (all sightings) learn(r *Report, own *list, now time.Duration) {
 	for id, reported := range r.Sightings {
 		s := all[memberKey{r.Cluster.ID, id}]
 		if s == nil {
 			continue
 		}
 		s.since = min(s.since, now-reported.Age)
-		if s.digest == "" || r.hosts(r.Cluster, id) {
+		if s.digest == "" || r.Hosts(r.Cluster, id) {
 			s.digest = reported.List
 		}
 		if r.Address == s.address && !r.CannotFound {
@@ -99,18 +99,18 @@ func (all sightings) learn(r *report, own *list, now time.Duration) {
 }
 
 // report returns the sightings of the members of c.
-func (all sightings) report(c *cluster, own *list, now time.Duration) map[uint64]sightingReport {
-	reports := make(map[uint64]sightingReport)
+func (all sightings) report(c *Cluster, own *list, now time.Duration) map[uint64]Sighting {
+	reports := make(map[uint64]Sighting)
 	for key, s := range all {
 		if key.cluster == c.ID {
-			reports[key.replica] = sightingReport{Age: now - s.since, List: s.digest, Ended: !own.has(s.address) && s.hasDeparted(own)}
+			reports[key.replica] = Sighting{Age: now - s.since, List: s.digest, Ended: !own.has(s.address) && s.hasDeparted(own)}
 		}
 	}
 	return reports
 }
 
 // knows reports whether c, which may be nil, is one of the clusters.
-func (all sightings) knows(c *cluster) bool {
+func (all sightings) knows(c *Cluster) bool {
 	for key := range all {
 		if c != nil && key.cluster == c.ID {
 			return true

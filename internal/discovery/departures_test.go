@@ -13,26 +13,26 @@ func TestSightingsShowADeparture(t *testing.T) {
 	own := listOf(now, 1, 2, 3)
 	for _, tt := range []struct {
 		name     string
-		reported sightingReport
+		reported Sighting
 		next     *list
 		departed bool
 	}{
-		{"the answer may be cached", sightingReport{}, listOf(now+30*time.Second-1, 1), false},
-		{"the answer cannot be cached", sightingReport{}, listOf(now+30*time.Second, 1), true},
-		{"the member is too young", sightingReport{Age: maxAnswerAge - 1}, listOf(now, 1), false},
-		{"the member is old enough", sightingReport{Age: maxAnswerAge}, listOf(now, 1), true},
-		{"an address is new to the member", sightingReport{List: own.digest}, listOf(now, 1, 4), true},
-		{"no address is new", sightingReport{List: own.digest}, listOf(now, 1, 3), false},
-		{"an address is new to this instance only", sightingReport{List: "another"}, listOf(now, 1, 4), false},
-		{"shown for the same list", sightingReport{Ended: true}, listOf(now, 1, 3), true},
-		{"shown for another list", sightingReport{Ended: true}, listOf(now, 1), false},
-		{"not shown for the same list", sightingReport{}, listOf(now, 1, 3), false},
+		{"the answer may be cached", Sighting{}, listOf(now+30*time.Second-1, 1), false},
+		{"the answer cannot be cached", Sighting{}, listOf(now+30*time.Second, 1), true},
+		{"the member is too young", Sighting{Age: maxAnswerAge - 1}, listOf(now, 1), false},
+		{"the member is old enough", Sighting{Age: maxAnswerAge}, listOf(now, 1), true},
+		{"an address is new to the member", Sighting{List: own.digest}, listOf(now, 1, 4), true},
+		{"no address is new", Sighting{List: own.digest}, listOf(now, 1, 3), false},
+		{"an address is new to this instance only", Sighting{List: "another"}, listOf(now, 1, 4), false},
+		{"shown for the same list", Sighting{Ended: true}, listOf(now, 1, 3), true},
+		{"shown for another list", Sighting{Ended: true}, listOf(now, 1), false},
+		{"not shown for the same list", Sighting{}, listOf(now, 1, 3), false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			all, c := make(sightings), clusterOf(1, 1, 2)
-			all.setMembers(c, c.voters(), now)
-			all.learn(&report{Cluster: c, List: listOf(now, 1, 3).digest, Sightings: map[uint64]sightingReport{2: tt.reported}}, own, now)
-			require.Equal(t, tt.departed, all.obstacle(tt.next, label{}.at) == "")
+			all.setMembers(c, c.Voters(), now)
+			all.learn(&Report{Cluster: c, List: listOf(now, 1, 3).digest, Sightings: map[uint64]Sighting{2: tt.reported}}, own, now)
+			require.Equal(t, tt.departed, all.obstacle(tt.next, Label{}.At) == "")
 			require.Equal(t, tt.departed, all.report(c, tt.next, now)[2].Ended)
 			require.False(t, all.report(c, own, now)[2].Ended, "it is listed")
 		})
@@ -42,7 +42,7 @@ func TestSightingsShowADeparture(t *testing.T) {
 func TestSightingsKeepMembers(t *testing.T) {
 	for _, tt := range []struct {
 		name          string
-		first, second *cluster
+		first, second *Cluster
 		want          []int
 	}{
 		{"a member is removed", clusterOf(1, 1, 1, 2), clusterOf(1, 2, 2, 3), []int{2, 3}},
@@ -52,8 +52,8 @@ func TestSightingsKeepMembers(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			all := make(sightings)
-			all.setMembers(tt.first, tt.first.voters(), 1)
-			all.setMembers(tt.second, tt.second.voters(), 2)
+			all.setMembers(tt.first, tt.first.Voters(), 1)
+			all.setMembers(tt.second, tt.second.Voters(), 2)
 			var got []string
 			for _, s := range all {
 				got = append(got, s.address)

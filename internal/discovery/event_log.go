@@ -12,8 +12,8 @@ func (in *Instance) logJoining(address string) {
 
 // logVoterChanges logs each voter that was added or removed. Only the leader does so, which gives the logs of all
 // instances together one line for each change.
-func (l *leadership) logVoterChanges(before, after *cluster) {
-	in, oldVoters, newVoters := l.in, before.voters(), after.voters()
+func (l *leadership) logVoterChanges(before, after *Cluster) {
+	in, oldVoters, newVoters := l.in, before.Voters(), after.Voters()
 	for _, m := range before.Members {
 		if _, stays := newVoters[m.ID]; !m.Voting || stays {
 			continue

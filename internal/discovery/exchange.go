@@ -70,8 +70,8 @@ func (in *Instance) foundingTargetsLocked() (targets []string) {
 	if r == nil || r.CannotFound {
 		targets = append(targets, in.searchLocked())
 	}
-	if r != nil && !r.follows(in.following.cluster) {
-		for _, address := range r.Cluster.voters() {
+	if r != nil && !r.Follows(in.following.cluster) {
+		for _, address := range r.Cluster.Voters() {
 			if in.list.has(address) {
 				targets = append(targets, address)
 			}
@@ -93,9 +93,9 @@ func (in *Instance) searchLocked() string {
 }
 
 // reportLocked returns this instance's report.
-func (in *Instance) reportLocked() *report {
+func (in *Instance) reportLocked() *Report {
 	in.seq++
-	r := &report{
+	r := &Report{
 		Instance: in.id, Seq: in.seq, Revision: in.revision, Label: in.label,
 		Address: in.address, Zone: in.cfg.Engine.Zone, Uptime: in.Uptime(), Groups: in.cfg.Engine.Groups, Level: in.MaxLevel,
 		Age: in.ageLocked(), Crashes: in.recentCrashesLocked(), Machine: in.cfg.Engine.BootID, Resuming: in.resuming != nil,
@@ -114,19 +114,19 @@ func (in *Instance) reportLocked() *report {
 		r.Sightings = in.sightings.report(r.Cluster, &in.list, r.Uptime)
 	}
 	if r.Replica != nil {
-		r.Sightings[r.Replica.ID] = sightingReport{Age: r.Uptime - in.movedAt, List: r.List}
+		r.Sightings[r.Replica.ID] = Sighting{Age: r.Uptime - in.movedAt, List: r.List}
 	}
 	if in.learnNamesLocked(r); r.Cluster != nil && (in.following.leader == in.address || !in.hasLeaderLocked()) {
-		r.Labels = make(map[uint64]label)
+		r.Labels = make(map[uint64]Label)
 		for _, m := range r.Cluster.Members {
-			r.Labels[m.ID] = in.names.byReplica[m.ID].label
+			r.Labels[m.ID] = in.names.byReplica[m.ID].Label
 		}
 	}
 	return r
 }
 
 // observe takes in the report of a message.
-func (in *Instance) observe(m *message) {
+func (in *Instance) observe(m *Message) {
 	r := m.Report
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -143,10 +143,10 @@ func (in *Instance) observe(m *message) {
 		c.answeringSince = c.heardAt
 	}
 	in.learnNamesLocked(r)
-	if r.running() {
+	if r.Running() {
 		c.runningAt = c.heardAt
 	}
-	c.listsOurCluster = m.ListsYourCluster || !r.checksRivals()
+	c.listsOurCluster = m.ListsYourCluster || !r.ChecksRivals()
 	if in.address == "" {
 		return // it only looks for a shared answer
 	}
@@ -163,9 +163,9 @@ func (in *Instance) observe(m *message) {
 }
 
 // affectsPlan reports whether the leader might act differently on one of two reports from an address.
-func affectsPlan(a, b *report) bool {
-	stage := func(r *report) [6]bool {
-		s := cmp.Or(r.Replica, new(replicaState))
+func affectsPlan(a, b *Report) bool {
+	stage := func(r *Report) [6]bool {
+		s := cmp.Or(r.Replica, new(ReplicaState))
 		return [6]bool{r.Leaving, r.Available, r.Cluster != nil, s.ID != 0, s.Ready, s.Drained}
 	}
 	return a.Instance != b.Instance || stage(a) != stage(b)

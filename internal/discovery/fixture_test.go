@@ -40,28 +40,28 @@ func listOf(askedAt time.Duration, hosts ...int) *list {
 }
 
 // clusterOf returns a cluster that has run. The ID of each voter is the number of its host.
-func clusterOf(start int64, version uint64, voters ...int) *cluster {
-	c := &cluster{ID: fmt.Sprint("cluster-", start), Start: start, Version: version}
+func clusterOf(start int64, version uint64, voters ...int) *Cluster {
+	c := &Cluster{ID: fmt.Sprint("cluster-", start), Start: start, Version: version}
 	for _, n := range voters {
-		c.Members = append(c.Members, member{ID: uint64(n), Address: addr(n), Voting: true})
+		c.Members = append(c.Members, Member{ID: uint64(n), Address: addr(n), Voting: true})
 	}
 	return c
 }
 
 // proposedBy returns a cluster as its founder proposes it.
-func proposedBy(start int64, founder int) *cluster {
+func proposedBy(start int64, founder int) *Cluster {
 	c := clusterOf(start, 0, founder)
-	c.Members[0].ID = founderID
+	c.Members[0].ID = FounderID
 	return c
 }
 
 // voterReport returns the report of host n, whose replica of c has no quorum.
-func voterReport(c *cluster, n int) *report {
-	return &report{Address: addr(n), Groups: 1, Cluster: c, Replica: &replicaState{ID: uint64(n), RaftState: RaftState{Voters: c.voters()}}}
+func voterReport(c *Cluster, n int) *Report {
+	return &Report{Address: addr(n), Groups: 1, Cluster: c, Replica: &ReplicaState{ID: uint64(n), RaftState: RaftState{Voters: c.Voters()}}}
 }
 
 // leaderReport returns the report of host n, which leads the running cluster c.
-func leaderReport(c *cluster, n int) *report {
+func leaderReport(c *Cluster, n int) *Report {
 	r := voterReport(c, n)
 	r.Replica.Ready, r.Replica.Quorum, r.Replica.Leader = true, true, uint64(n)
 	return r
@@ -132,20 +132,20 @@ func (in *testInstance) settle(hosts ...int) {
 // ask exchanges reports with each host.
 func (in *testInstance) ask(hosts ...int) {
 	for _, address := range addrs(hosts...) {
-		_, _ = in.call(in.Ctx, address, message{}) // the instance records a failure
+		_, _ = in.call(in.Ctx, address, Message{}) // the instance records a failure
 	}
 }
 
 // hear delivers a report whose sender lists the instance.
-func (in *testInstance) hear(r *report) {
-	in.observe(&message{Report: r, ListsYou: true})
+func (in *testInstance) hear(r *Report) {
+	in.observe(&Message{Report: r, ListsYou: true})
 	synctest.Wait()
 }
 
-func (in *testInstance) report() *report { return in.withReport(message{}, "").Report }
+func (in *testInstance) report() *Report { return in.withReport(Message{}, "").Report }
 
 // follow has the instance adopt the cluster of a leader, by a list of itself and all members.
-func (in *testInstance) follow(leader *report) {
+func (in *testInstance) follow(leader *Report) {
 	in.t.Helper()
 	listed := []string{in.report().Address}
 	for _, m := range leader.Cluster.Members {
@@ -155,21 +155,21 @@ func (in *testInstance) follow(leader *report) {
 	in.recordAnswer(slices.Compact(listed), nil, in.Uptime())
 	leader.List = in.report().List
 	in.hear(leader)
-	require.True(in.t, in.report().follows(leader.Cluster))
+	require.True(in.t, in.report().Follows(leader.Cluster))
 }
 
 // invite has the instance host a replica of the cluster that it follows.
-func (in *testInstance) invite(id uint64, leader *report) *fakeReplica {
+func (in *testInstance) invite(id uint64, leader *Report) *fakeReplica {
 	in.t.Helper()
-	require.NoError(in.t, in.acceptInvitation(&invitation{Replica: id}, leader))
+	require.NoError(in.t, in.acceptInvitation(&Invitation{Replica: id}, leader))
 	return in.requireReplica()
 }
 
 // offer proposes c to the instance, as a founder that has judged the given report of it.
-func (in *testInstance) offer(c *cluster, judged *report) error {
+func (in *testInstance) offer(c *Cluster, judged *Report) error {
 	ctx, cancel := in.Clock.WithTimeout(in.Ctx, stuckFactor*in.unit())
 	defer cancel()
-	_, err := in.accept(ctx, &proposal{Cluster: c, Instance: judged.Instance, Revision: judged.Revision})
+	_, err := in.accept(ctx, &Proposal{Cluster: c, Instance: judged.Instance, Revision: judged.Revision})
 	return err
 }
 

@@ -17,7 +17,7 @@ const replacedCluster = "another cluster has replaced this instance's: giving up
 
 // following is an instance's relation to the cluster that it follows. Its times are uptimes.
 type following struct {
-	cluster *cluster        // nil while it follows none
+	cluster *Cluster        // nil while it follows none
 	ctx     context.Context // ends when the instance gives the cluster up
 	cancel  context.CancelFunc
 	ran     bool // the instance has learned that the cluster grants locks
@@ -38,7 +38,7 @@ func (f *following) quiet(now time.Duration) time.Duration { return now - max(f.
 
 // recentVoters returns the highest number of voters that the cluster has had within provenAge.
 func (f *following) recentVoters(now time.Duration) int {
-	most := len(f.cluster.voters())
+	most := len(f.cluster.Voters())
 	for voters, at := range f.hadVotersAt {
 		if at != 0 && now-at < provenAge {
 			most = max(most, voters)
@@ -69,9 +69,9 @@ func (in *Instance) hasLeaderLocked() bool {
 
 // learnLocked updates what the instance knows of its cluster from a report, which may be its own. listsUs tells whether
 // the sender's list names this instance.
-func (in *Instance) learnLocked(r *report, listsUs bool) {
+func (in *Instance) learnLocked(r *Report, listsUs bool) {
 	f := &in.following
-	if !r.follows(f.cluster) && !in.maybeAdoptLocked(r, listsUs) {
+	if !r.Follows(f.cluster) && !in.maybeAdoptLocked(r, listsUs) {
 		return
 	}
 	if r.Address != in.address {
@@ -81,7 +81,7 @@ func (in *Instance) learnLocked(r *report, listsUs bool) {
 		in.setClusterLocked(r.Cluster)
 	}
 	in.sightings.learn(r, &in.list, in.Uptime())
-	if r.hasQuorum() {
+	if r.HasQuorum() {
 		in.revision++
 		if leader := r.Replica.Voters[r.Replica.Leader]; leader != f.leader && !in.deniesQuorumLocked(leader, r) {
 			f.leader = leader
@@ -93,7 +93,7 @@ func (in *Instance) learnLocked(r *report, listsUs bool) {
 		f.leader = ""
 		in.signalLocked()
 	}
-	if r.running() && !f.ran {
+	if r.Running() && !f.ran {
 		if !f.adopted {
 			f.foundings++
 		}
@@ -107,15 +107,15 @@ func (in *Instance) learnLocked(r *report, listsUs bool) {
 }
 
 // learnRoleLocked takes in what a report from the instance's cluster says about the votes.
-func (in *Instance) learnRoleLocked(r *report, listsUs bool) {
-	f, h, announced := &in.following, in.hosted, new(roles)
-	isFromLeader := r.Address == f.leader && r.hasQuorum()
-	if isFromLeader && (r.Replica.Roles != nil || r.Address != in.address && r.needsVote()) { // such a leader knows no newcomers
+func (in *Instance) learnRoleLocked(r *Report, listsUs bool) {
+	f, h, announced := &in.following, in.hosted, new(Roles)
+	isFromLeader := r.Address == f.leader && r.HasQuorum()
+	if isFromLeader && (r.Replica.Roles != nil || r.Address != in.address && r.NeedsVote()) { // such a leader knows no newcomers
 		if announced = cmp.Or(r.Replica.Roles, announced); h != nil {
 			h.setNewcomersLocked(announced.Newcomers)
 		}
 	}
-	voters := f.cluster.voters()
+	voters := f.cluster.Voters()
 	isMember := h != nil && (voters[h.id] == in.address || slices.Contains(announced.NonVoters, h.id))
 	isSubstitute := isFromLeader && listsUs && len(voters)+len(announced.NonVoters) >= maxReplicas
 	cannotVote := in.observed.level() > in.MaxLevel // waiting for a vote would block the rollback of a release
@@ -126,19 +126,19 @@ func (in *Instance) learnRoleLocked(r *report, listsUs bool) {
 
 // deniesQuorumLocked reports whether the leader that r names has itself reported that it has no quorum. Its followers
 // notice that later, and believing each in turn would start a round of exchanges for every report.
-func (in *Instance) deniesQuorumLocked(leader string, r *report) bool {
+func (in *Instance) deniesQuorumLocked(leader string, r *Report) bool {
 	if leader == in.address && r.Address != leader {
 		own := in.replicaStateLocked()
 		return own == nil || !own.Quorum
 	}
 	c := in.contacts[leader]
-	return r.Address != leader && c != nil && c.report != nil && !c.report.hasQuorum() && in.Uptime()-c.heardAt < in.unit()/2
+	return r.Address != leader && c != nil && c.report != nil && !c.report.HasQuorum() && in.Uptime()-c.heardAt < in.unit()/2
 }
 
 // maybeAdoptLocked follows the cluster in r if that takes precedence over the instance's own, and reports whether it did.
-func (in *Instance) maybeAdoptLocked(r *report, listsUs bool) bool {
+func (in *Instance) maybeAdoptLocked(r *Report, listsUs bool) bool {
 	f := &in.following
-	if !r.hasQuorum() || r.Groups != in.cfg.Engine.Groups || r.Cluster.ID == in.replaced || f.cluster != nil && !r.running() {
+	if !r.HasQuorum() || r.Groups != in.cfg.Engine.Groups || r.Cluster.ID == in.replaced || f.cluster != nil && !r.Running() {
 		return false
 	}
 	isMerge := f.ran && f.quiet(in.Uptime()) < stuckFactor*in.unit()
@@ -155,7 +155,7 @@ func (in *Instance) maybeAdoptLocked(r *report, listsUs bool) bool {
 		return false
 	}
 	if f.ran {
-		in.Log.Warn(replacedCluster, "address", r.Address, "instance", r.name())
+		in.Log.Warn(replacedCluster, "address", r.Address, "instance", r.Name())
 	}
 	in.logJoining(r.Address)
 	in.predecessor = ""
@@ -166,23 +166,23 @@ func (in *Instance) maybeAdoptLocked(r *report, listsUs bool) bool {
 
 // listsAllowLocked reports whether the lists show that the cluster in r is of this deployment. isMerge tells whether the
 // instance's own cluster may still be running.
-func (in *Instance) listsAllowLocked(r *report, listsUs, isMerge bool) bool {
+func (in *Instance) listsAllowLocked(r *Report, listsUs, isMerge bool) bool {
 	switch f := &in.following; {
 	case f.ran && mostMembers(f.cluster, in.list.has) && !in.contacts[r.Address].listsOurCluster: // the own may only be cut off
 		return false
 	case isMerge:
-		return r.Cluster.newerThan(f.cluster) && in.mayMergeLocked(r)
+		return r.Cluster.NewerThan(f.cluster) && in.mayMergeLocked(r)
 	}
 	return mayFollow(r, &in.list, listsUs)
 }
 
 // hasLowerTokensLocked reports whether the cluster in r grants tokens below one that the instance has seen in another.
 // Only a leader's report tells.
-func (in *Instance) hasLowerTokensLocked(r *report) (isLower, isKnown bool) {
-	if in.cfg.Engine.Join || !r.checksRivals() || in.observed.token.IsZero() || in.observed.tokenOf.is(r.Cluster) {
+func (in *Instance) hasLowerTokensLocked(r *Report) (isLower, isKnown bool) {
+	if in.cfg.Engine.Join || !r.ChecksRivals() || in.observed.token.IsZero() || in.observed.tokenOf.Is(r.Cluster) {
 		return false, true
 	}
-	lowest := r.Replica.Summary.lowestToken()
+	lowest := r.Replica.Summary.LowestToken()
 	return lowest < in.observed.token, !lowest.IsZero()
 }
 
@@ -202,18 +202,18 @@ func (in *Instance) abandonLocked() {
 }
 
 // followLocked abandons the present cluster, and follows c.
-func (in *Instance) followLocked(c *cluster) {
+func (in *Instance) followLocked(c *Cluster) {
 	in.abandonLocked()
 	in.following.ctx, in.following.cancel = context.WithCancel(in.Ctx)
 	in.setClusterLocked(c)
 }
 
 // setClusterLocked records the members of the cluster that the instance follows.
-func (in *Instance) setClusterLocked(c *cluster) {
-	in.following.hadVotersAt[min(len(in.following.cluster.voters()), maxReplicas)] = in.Uptime()
+func (in *Instance) setClusterLocked(c *Cluster) {
+	in.following.hadVotersAt[min(len(in.following.cluster.Voters()), maxReplicas)] = in.Uptime()
 	in.following.cluster = c
-	in.numVoters.Store(int32(len(c.voters())))
-	if h := in.hosted; h != nil && h.cluster.ID == c.ID && !c.hasMember(h.id) {
+	in.numVoters.Store(int32(len(c.Voters())))
+	if h := in.hosted; h != nil && h.cluster.ID == c.ID && !c.HasMember(h.id) {
 		h.stop(errs.ErrRemoved)
 	}
 	in.membersChangedLocked()

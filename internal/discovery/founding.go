@@ -18,8 +18,8 @@ import (
 // This file founds a cluster. Its safety rests on each condition here and in judge.go: see docs/design/discovery.md,
 // "Founding", and the model in internal/testing/spin.
 
-// founderID is the replica ID of a cluster's first voter.
-const founderID = 1
+// FounderID is the replica ID of a cluster's first voter.
+const FounderID = 1
 
 // founderLocked returns the address of the instance that should found a cluster: the lowest listed one that is not known
 // to be unable to. Instances may disagree on it, which only delays a founding. The list must not be empty.
@@ -52,7 +52,7 @@ func (in *Instance) defersFoundingLocked() bool {
 	}
 	for _, address := range without(first, []string{in.address}) {
 		r := in.reportFromLocked(address)
-		canFound := r != nil && !r.CannotFound && r.checksRivals() // a founder of release 6691710f lacks several safeguards
+		canFound := r != nil && !r.CannotFound && r.ChecksRivals() // a founder of release 6691710f lacks several safeguards
 		if canFound && in.uptimeOfLocked(r)-in.Uptime() > settleFactor*in.unit() {
 			return true
 		}
@@ -88,8 +88,8 @@ func (in *Instance) obstacleLocked() string {
 // omissionLocked names an instance that the list lacks although it may be running, or returns "".
 func (in *Instance) omissionLocked(members sightings) string {
 	l := &in.list
-	if r := in.findReportLocked(func(r *report) bool { return !l.has(r.Address) && in.mayBelongLocked(r) }); r != nil {
-		return health.Advise(r.name()+" is running, but is missing from the discovery list",
+	if r := in.findReportLocked(func(r *Report) bool { return !l.has(r.Address) && in.mayBelongLocked(r) }); r != nil {
+		return health.Advise(r.Name()+" is running, but is missing from the discovery list",
 			health.ListAdvice+". If that instance belongs to another deployment, give each deployment its own Options.Cluster")
 	}
 	return cmp.Or(in.promises.obstacle(l, in.nameOf), members.obstacle(l, in.nameOf))
@@ -101,7 +101,7 @@ func (in *Instance) maybeFoundLocked() {
 		return
 	}
 	own := in.reportLocked()
-	reports := []*report{own}
+	reports := []*Report{own}
 	var silent []string
 	for _, address := range in.list.addresses {
 		if r := in.reportFromLocked(address); r == nil {
@@ -117,7 +117,7 @@ func (in *Instance) maybeFoundLocked() {
 	case len(silent) > 0 && (own.Obstacle == "" || in.list.changes <= sampleChanges):
 		in.waiting = in.silenceObstacleLocked(silent)
 	case own.CannotFound:
-		in.waiting = health.Advise(fmt.Sprintf("%s cannot host a replica: %v", own.name(), in.hostErr), health.DirAdvice)
+		in.waiting = health.Advise(fmt.Sprintf("%s cannot host a replica: %v", own.Name(), in.hostErr), health.DirAdvice)
 	default:
 		in.waiting = judge(reports, stuckFactor*in.unit())
 	}
@@ -129,7 +129,7 @@ func (in *Instance) maybeFoundLocked() {
 	if in.Discovery.NeedsGrace() {
 		start = start.Add(in.cfg.Grace)
 	}
-	c := &cluster{ID: rand.Text(), Start: start.UnixMilli(), Members: []member{{founderID, in.address, true}}}
+	c := &Cluster{ID: rand.Text(), Start: start.UnixMilli(), Members: []Member{{ID: FounderID, Address: in.address, Voting: true}}}
 	in.Log.Info("bootstrapping a new cluster", "instances", len(reports))
 	in.followProposedLocked(c)
 	in.founding = true
@@ -138,7 +138,7 @@ func (in *Instance) maybeFoundLocked() {
 }
 
 // followProposedLocked follows c, which is being founded.
-func (in *Instance) followProposedLocked(c *cluster) {
+func (in *Instance) followProposedLocked(c *Cluster) {
 	if f := &in.following; f.ran {
 		in.Log.Warn("a new cluster replaces the one that has lost its quorum: giving up its locks")
 		in.predecessor = f.cluster.ID
@@ -148,7 +148,7 @@ func (in *Instance) followProposedLocked(c *cluster) {
 
 // found proposes c to the other instances, and starts its first replica if all accept. ctx ends if this instance gives
 // c up.
-func (in *Instance) found(ctx context.Context, c *cluster, others []*report, clockOffset time.Duration) {
+func (in *Instance) found(ctx context.Context, c *Cluster, others []*Report, clockOffset time.Duration) {
 	proposing, cancel := in.Clock.WithTimeout(ctx, stuckFactor*in.unit())
 	defer cancel()
 	carryovers := make([]*backup.Carryover, 1+len(others))
@@ -159,12 +159,12 @@ func (in *Instance) found(ctx context.Context, c *cluster, others []*report, clo
 	})
 	for i, r := range others {
 		all.Go(func() error {
-			response, err := in.call(proposing, r.Address, message{Proposal: &proposal{Cluster: c, Instance: r.Instance, Revision: r.Revision, Grace: in.cfg.Grace}})
+			response, err := in.call(proposing, r.Address, Message{Proposal: &Proposal{Cluster: c, Instance: r.Instance, Revision: r.Revision, Grace: in.cfg.Grace}})
 			if carryovers[1+i] = response.Carryover; err == nil && response.Carryover == nil {
 				err = errors.New("it has not accepted")
 			}
 			if err != nil {
-				return fmt.Errorf("%s: %w", r.name(), err)
+				return fmt.Errorf("%s: %w", r.Name(), err)
 			}
 			return nil
 		})
@@ -179,8 +179,8 @@ func (in *Instance) found(ctx context.Context, c *cluster, others []*report, clo
 		in.Log.Info("not all instances have agreed to the new cluster: trying again", "err", err)
 		return
 	}
-	in.hostLocked(founderID, in.dir.useEmpty, func(cfg *ReplicaConfig) {
-		cfg.Engine.Members = map[uint64]string{founderID: in.address}
+	in.hostLocked(FounderID, in.dir.useEmpty, func(cfg *ReplicaConfig) {
+		cfg.Engine.Members = map[uint64]string{FounderID: in.address}
 		cfg.Restore = in.restorationLocked(carryovers)
 		cfg.Restore.ClockOffset = clockOffset
 	})
@@ -204,7 +204,7 @@ func (in *Instance) stopFoundingLocked() {
 
 // accept agrees to a proposal, unless something has changed since the founder's judgment. When it returns without an
 // error, the program's sessions have ended, and the hosted replica has stopped for good.
-func (in *Instance) accept(ctx context.Context, p *proposal) (*backup.Carryover, error) {
+func (in *Instance) accept(ctx context.Context, p *Proposal) (*backup.Carryover, error) {
 	in.mu.Lock()
 	refusal := in.obstacleLocked()
 	if refusal == "" && (p.Cluster == nil || p.Instance != in.id || p.Revision != in.revision) {
@@ -212,7 +212,7 @@ func (in *Instance) accept(ctx context.Context, p *proposal) (*backup.Carryover,
 	}
 	if refusal == "" {
 		in.followProposedLocked(p.Cluster)
-		in.logJoining(p.Cluster.voters()[founderID])
+		in.logJoining(p.Cluster.Voters()[FounderID])
 	}
 	in.mu.Unlock()
 	if refusal != "" {

@@ -30,22 +30,22 @@ func streamFrom(t *testing.T, write func(*peer.Stream)) *peer.Stream {
 }
 
 func TestOnlyTheResponseToAProposalMayBeLarge(t *testing.T) {
-	large := func(s *peer.Stream) { _ = send(s, message{Refusal: strings.Repeat("x", maxMessageBytes)}) }
-	_, err := receive(streamFrom(t, large))
+	large := func(s *peer.Stream) { _ = Send(s, Message{Refusal: strings.Repeat("x", MaxMessageBytes)}) }
+	_, err := ReceiveRequest(streamFrom(t, large))
 	require.ErrorContains(t, err, "too long")
-	_, err = receiveResponse(streamFrom(t, large), message{})
+	_, err = ReceiveResponse(streamFrom(t, large), Message{})
 	require.ErrorContains(t, err, "too long")
-	_, err = receiveResponse(streamFrom(t, large), message{Proposal: new(proposal)})
+	_, err = ReceiveResponse(streamFrom(t, large), Message{Proposal: new(Proposal)})
 	require.NoError(t, err)
 }
 
 func TestLinkCarriesTheLargestEntry(t *testing.T) {
 	s := streamFrom(t, func(s *peer.Stream) {
-		_ = send(s, message{Link: new(linkRequest)})
+		_ = Send(s, Message{Link: new(LinkRequest)})
 		_ = s.Send(make([]byte, 2+limits.MaxClientEntry))
 		_ = s.Send(make([]byte, maxClientFrameBytes+1))
 	})
-	_, err := receive(s)
+	_, err := ReceiveRequest(s)
 	require.NoError(t, err)
 	_, err = s.Receive()
 	require.NoError(t, err)
@@ -54,7 +54,7 @@ func TestLinkCarriesTheLargestEntry(t *testing.T) {
 }
 
 func TestForwardedOutputIsSplitIntoFrames(t *testing.T) {
-	const size = 2*maxMessageBytes + 1
+	const size = 2*MaxMessageBytes + 1
 	s := streamFrom(t, func(s *peer.Stream) {
 		_, _ = outputWriter{s}.Write(make([]byte, size))
 		_ = s.Send([]byte{frameResult, '{', '}'})

@@ -73,7 +73,7 @@ type ReplicaConfig struct {
 // A hosted is the replica that an instance hosts, from its invitation until its directory is free again.
 type hosted struct {
 	id      uint64
-	cluster *cluster // as it was at the invitation
+	cluster *Cluster // as it was at the invitation
 
 	ctx       context.Context // ends when the replica must stop
 	stop      context.CancelCauseFunc
@@ -85,7 +85,7 @@ type hosted struct {
 
 	// Instance.mu guards the fields below.
 	replica   Replica // nil while it starts, and then constant
-	state     replicaState
+	state     ReplicaState
 	stateAt   time.Duration  // uptime
 	manifest  string         // see replicaRecord; "" unless the replica runs
 	reopening *replicaRecord // of the former process, until the replica has opened or failed to
@@ -113,12 +113,12 @@ func (in *Instance) Hosted() Replica {
 }
 
 // replicaStateLocked describes the replica that this instance hosts in the cluster that it follows, or returns nil.
-func (in *Instance) replicaStateLocked() *replicaState {
+func (in *Instance) replicaStateLocked() *ReplicaState {
 	h := in.hosted
 	switch {
 	case in.founding:
-		return &replicaState{ID: founderID}
-	case h == nil || !h.cluster.is(in.following.cluster):
+		return &ReplicaState{ID: FounderID}
+	case h == nil || !h.cluster.Is(in.following.cluster):
 		return nil
 	}
 	state := h.state
@@ -133,11 +133,11 @@ func (in *Instance) isAvailableLocked() bool {
 }
 
 // acceptInvitation starts the replica that the leader, whose report is from, has added for this instance.
-func (in *Instance) acceptInvitation(inv *invitation, from *report) error {
+func (in *Instance) acceptInvitation(inv *Invitation, from *Report) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	switch c := in.following.cluster; {
-	case !from.follows(c) || from.Replica == nil || !c.hasMember(inv.Replica):
+	case !from.Follows(c) || from.Replica == nil || !c.HasMember(inv.Replica):
 		return errors.New("it follows another cluster")
 	case !in.isAvailableLocked():
 		return errors.New("it cannot host a replica now")
@@ -152,7 +152,7 @@ func (in *Instance) acceptInvitation(inv *invitation, from *report) error {
 // hostLocked starts a replica of the cluster that the instance follows. configure says how it enters that cluster.
 func (in *Instance) hostLocked(id uint64, useDir useFunc, configure func(*ReplicaConfig)) {
 	c := in.following.cluster
-	h := &hosted{id: id, cluster: c, retire: make(chan struct{}, 1), done: make(chan struct{}), state: replicaState{ID: id}}
+	h := &hosted{id: id, cluster: c, retire: make(chan struct{}, 1), done: make(chan struct{}), state: ReplicaState{ID: id}}
 	h.ctx, h.stop = context.WithCancelCause(in.following.ctx)
 	h.links, h.stopLinks = context.WithCancel(h.ctx)
 	// The instance may serve again once it has given this replica up, so the replica is checked last.
@@ -228,7 +228,7 @@ func (in *Instance) watch(h *hosted, r Replica) error {
 	draining, cancel := context.WithCancel(h.ctx)
 	defer cancel()
 	drain.Go(func() { in.drainOnRequest(draining, h, r) })
-	var led *summary
+	var led *Summary
 	var summaryAt, checkedAt time.Duration // their limits allow for timer jitter
 	for {
 		steadyFor, changed := in.steadyFor(r) // before RaftState, so that no change is missed
@@ -238,9 +238,9 @@ func (in *Instance) watch(h *hosted, r Replica) error {
 		}
 		if !state.Quorum || state.Leader != h.id {
 			led = nil
-		} else if led == nil || state.Ready && led.lowestToken().IsZero() || in.Uptime()-summaryAt >= in.unit()*7/16 {
+		} else if led == nil || state.Ready && led.LowestToken().IsZero() || in.Uptime()-summaryAt >= in.unit()*7/16 {
 			status, _ := r.Status()
-			led, summaryAt = summarize(status), in.Uptime()
+			led, summaryAt = Summarize(status), in.Uptime()
 		}
 		in.updateState(h, state, led)
 		interval := in.unit() / 8
@@ -272,7 +272,7 @@ func (in *Instance) steadyFor(r Replica) (d time.Duration, changed <-chan struct
 	return r.Roster().Steady()
 }
 
-func (in *Instance) updateState(h *hosted, state RaftState, led *summary) {
+func (in *Instance) updateState(h *hosted, state RaftState, led *Summary) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	before := h.state.RaftState
@@ -287,11 +287,11 @@ func (in *Instance) updateState(h *hosted, state RaftState, led *summary) {
 	if before.Ready != state.Ready || before.Quorum != state.Quorum || before.Leader != state.Leader || !maps.Equal(before.Voters, state.Voters) {
 		in.membersChangedLocked()
 	}
-	in.learnLocked(&report{Address: in.address, Cluster: in.following.cluster, Replica: in.replicaStateLocked()}, true /* listsUs */)
+	in.learnLocked(&Report{Address: in.address, Cluster: in.following.cluster, Replica: in.replicaStateLocked()}, true /* listsUs */)
 }
 
 // hostedLocked returns the given replica of c if this instance hosts it, and otherwise nil. c may be nil.
-func (in *Instance) hostedLocked(c *cluster, id uint64) *hosted {
+func (in *Instance) hostedLocked(c *Cluster, id uint64) *hosted {
 	if h := in.hosted; h != nil && h.replica != nil && c != nil && h.cluster.ID == c.ID && h.id == id {
 		return h
 	}
@@ -300,7 +300,7 @@ func (in *Instance) hostedLocked(c *cluster, id uint64) *hosted {
 
 // promote makes the given replica of c a voter. Only the replica itself can do that, since it alone knows that it has
 // caught up.
-func (in *Instance) promote(c *cluster, id uint64) error {
+func (in *Instance) promote(c *Cluster, id uint64) error {
 	in.mu.Lock()
 	h := in.hostedLocked(c, id)
 	in.mu.Unlock()
@@ -311,7 +311,7 @@ func (in *Instance) promote(c *cluster, id uint64) error {
 }
 
 // retire makes the given replica of c hand over its duties, if this instance hosts it.
-func (in *Instance) retire(c *cluster, id uint64) {
+func (in *Instance) retire(c *Cluster, id uint64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if h := in.hostedLocked(c, id); h != nil {

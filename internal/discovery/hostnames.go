@@ -16,34 +16,34 @@ const maxNamedReplicas = 128
 // hostnames holds the names under which operators see the instances. No decision depends on them.
 type hostnames struct {
 	mu        sync.Mutex // acquired last; writers also hold Instance.mu, so either is enough to read
-	byAddress map[string]label
-	cluster   *cluster // the one that the instance follows, or else has last heard of
+	byAddress map[string]Label
+	cluster   *Cluster // the one that the instance follows, or else has last heard of
 	byReplica map[uint64]namedAddress
 }
 
 type namedAddress struct {
-	label
+	Label
 	address string
 }
 
-// clean bounds the size of a label from another process.
-func (l label) clean() label {
-	return label{l.Host[:min(len(l.Host), 255)], l.Key[:min(len(l.Key), 32)]}
+// Clean bounds the size of a label from another process.
+func (l Label) Clean() Label {
+	return Label{l.Host[:min(len(l.Host), 255)], l.Key[:min(len(l.Key), 32)]}
 }
 
-// at names the instance in a message. It includes the address, since the instances on one machine share a hostname.
-func (l label) at(address string) string {
+// At names the instance in a message. It includes the address, since the instances on one machine share a hostname.
+func (l Label) At(address string) string {
 	if l.Host == "" {
 		return peer.Printable(address)
 	}
-	return peer.Printable(fmt.Sprintf("%s (%s)", l.clean().Host, address))
+	return peer.Printable(fmt.Sprintf("%s (%s)", l.Clean().Host, address))
 }
 
 // nameOf names the instance at address in a message. The caller may hold any lock.
 func (in *Instance) nameOf(address string) string {
 	in.names.mu.Lock()
 	defer in.names.mu.Unlock()
-	return in.names.byAddress[address].at(address)
+	return in.names.byAddress[address].At(address)
 }
 
 // NameOfReplica is like nameOf for the instance that hosts or has hosted a replica. It returns "" if that is unknown.
@@ -51,37 +51,37 @@ func (in *Instance) NameOfReplica(id uint64) string {
 	in.names.mu.Lock()
 	defer in.names.mu.Unlock()
 	n := in.names.byReplica[id]
-	return n.at(n.address)
+	return n.At(n.address)
 }
 
 // learnNamesLocked takes in the names in a report, which may be the instance's own.
-func (in *Instance) learnNamesLocked(r *report) {
+func (in *Instance) learnNamesLocked(r *Report) {
 	n := &in.names
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.byAddress[r.Address] = r.Label.clean()
+	n.byAddress[r.Address] = r.Label.Clean()
 	c := cmp.Or(in.following.cluster, r.Cluster)
-	if !r.follows(c) {
+	if !r.Follows(c) {
 		return
 	}
-	if !c.is(n.cluster) {
+	if !c.Is(n.cluster) {
 		n.byReplica = make(map[uint64]namedAddress)
 	}
 	n.cluster = c
 	for _, m := range r.Cluster.Members {
 		known := n.byReplica[m.ID]
-		l := cmp.Or(known.label, r.Labels[m.ID].clean(), n.byAddress[m.Address])
-		if r.hosts(c, m.ID) {
+		l := cmp.Or(known.Label, r.Labels[m.ID].Clean(), n.byAddress[m.Address])
+		if r.Hosts(c, m.ID) {
 			l = n.byAddress[r.Address]
-		} else if r.hasQuorum() { // only the leader hears every member
-			l = cmp.Or(r.Labels[m.ID].clean(), l)
+		} else if r.HasQuorum() { // only the leader hears every member
+			l = cmp.Or(r.Labels[m.ID].Clean(), l)
 		}
 		n.byReplica[m.ID] = namedAddress{l, cmp.Or(m.Address, known.address)}
-		if l != known.label && m.Address != in.address && m.Address != r.Address { // an old name must not replace that of a successor
+		if l != known.Label && m.Address != in.address && m.Address != r.Address { // an old name must not replace that of a successor
 			n.byAddress[m.Address] = l
 		}
 		if len(n.byReplica) > maxNamedReplicas {
-			former := slices.DeleteFunc(slices.Sorted(maps.Keys(n.byReplica)), r.Cluster.hasMember)
+			former := slices.DeleteFunc(slices.Sorted(maps.Keys(n.byReplica)), r.Cluster.HasMember)
 			delete(n.byReplica, append(former, m.ID)[0])
 		}
 	}
@@ -96,7 +96,7 @@ func (in *Instance) refreshNamesLocked() {
 	in.names.mu.Lock()
 	defer in.names.mu.Unlock()
 	members := in.sightings.addresses()
-	maps.DeleteFunc(in.names.byAddress, func(address string, _ label) bool {
+	maps.DeleteFunc(in.names.byAddress, func(address string, _ Label) bool {
 		return address != in.address && in.contacts[address] == nil && !in.list.has(address) && !slices.Contains(members, address)
 	})
 }

@@ -9,13 +9,13 @@ import (
 
 func TestNamesAreBounded(t *testing.T) {
 	in := new(Instance)
-	in.names.byAddress, in.list.addresses = make(map[string]label), addrs(1)
+	in.names.byAddress, in.list.addresses = make(map[string]Label), addrs(1)
 	const last = 2 * maxNamedReplicas
 	for id := uint64(2); id <= last; id++ {
-		in.learnNamesLocked(&report{
+		in.learnNamesLocked(&Report{
 			Address: addr(3), // with no label, as from release 6691710f
-			Cluster: &cluster{Members: []member{{ID: 1, Address: addr(1)}, {ID: id, Address: addr(2)}}},
-			Labels:  map[uint64]label{1: {Host: "a\nb"}, id: {Host: strings.Repeat("x", 1000)}},
+			Cluster: &Cluster{Members: []Member{{ID: 1, Address: addr(1)}, {ID: id, Address: addr(2)}}},
+			Labels:  map[uint64]Label{1: {Host: "a\nb"}, id: {Host: strings.Repeat("x", 1000)}},
 		})
 	}
 	require.Len(t, in.names.byReplica, maxNamedReplicas)
@@ -24,5 +24,5 @@ func TestNamesAreBounded(t *testing.T) {
 	require.Len(t, in.names.byReplica[last].Host, 255)
 	require.Equal(t, addr(3), in.nameOf(addr(3)))
 	in.refreshNamesLocked()
-	require.Equal(t, map[string]label{addr(1): {Host: "a\nb"}}, in.names.byAddress)
+	require.Equal(t, map[string]Label{addr(1): {Host: "a\nb"}}, in.names.byAddress)
 }

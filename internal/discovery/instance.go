@@ -77,7 +77,7 @@ type Instance struct {
 	ownIP       netip.Addr    // see watchOwnIP
 	listing     *listing      // nil without StaysListed, and while the list lacks the address
 	hasLostIP   bool          // the machine no longer has ownIP
-	label       label
+	label       Label
 	list        list
 	contacts    map[string]*contact // the other instances, by address
 	turn        int                 // position in the list of the next address to try in a search
@@ -121,7 +121,7 @@ func New(cfg Config) (*Instance, error) {
 	}
 	in.list.rooted, in.clocks.compared = make(map[string]bool), make(chan struct{})
 	hostname, _ := os.Hostname() // without one, the address names the instance
-	in.label.Host, in.names.byAddress = cmp.Or(cfg.Engine.Host, hostname), make(map[string]label)
+	in.label.Host, in.names.byAddress = cmp.Or(cfg.Engine.Host, hostname), make(map[string]Label)
 	in.tableTimeout.MaxFactor = 4 // a page has other reads to make
 	in.list.maxAge = in.Discovery.AnswerAge
 	in.cfg.Engine.Schedule = &in.schedule

@@ -11,16 +11,16 @@ import (
 
 // judge says why no cluster may be founded, or "" if one may. reports has one report for each listed address, the
 // founder's first. stuck is how long a quorum of voters that all answer gets to elect a leader.
-func judge(reports []*report, stuck time.Duration) string {
+func judge(reports []*Report, stuck time.Duration) string {
 	own := reports[0]
 	for _, r := range reports {
 		switch {
 		case r.Obstacle != "":
-			return r.name() + ": " + peer.Printable(r.Obstacle)
+			return r.Name() + ": " + peer.Printable(r.Obstacle)
 		case r.Groups != own.Groups:
-			return fmt.Sprintf("Options.Groups is %d at %s and %d at %s: it must be the same", own.Groups, own.name(), r.Groups, r.name())
+			return fmt.Sprintf("Options.Groups is %d at %s and %d at %s: it must be the same", own.Groups, own.Name(), r.Groups, r.Name())
 		case r.List != own.List:
-			problem := fmt.Sprintf("the discovery lists differ: %s has %d addresses, and %s has %d", own.name(), own.ListSize, r.name(), r.ListSize)
+			problem := fmt.Sprintf("the discovery lists differ: %s has %d addresses, and %s has %d", own.Name(), own.ListSize, r.Name(), r.ListSize)
 			return health.Advise(problem, health.ListAdvice)
 		}
 	}
@@ -30,10 +30,10 @@ func judge(reports []*report, stuck time.Duration) string {
 		}
 		answering, voters := 0, r.Replica.Voters
 		if len(voters) == 0 { // the replica is starting
-			voters = r.Cluster.voters()
+			voters = r.Cluster.Voters()
 		}
 		for id := range voters {
-			if slices.ContainsFunc(reports, func(host *report) bool { return host.hosts(r.Cluster, id) }) {
+			if slices.ContainsFunc(reports, func(host *Report) bool { return host.Hosts(r.Cluster, id) }) {
 				answering++
 			}
 		}

@@ -88,11 +88,11 @@ func (l *leadership) round() time.Duration {
 }
 
 // announceRoles puts r into this instance's reports, and sends one to the members if r is news.
-func (l *leadership) announceRoles(r *roles) {
+func (l *leadership) announceRoles(r *Roles) {
 	in := l.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if !r.equal(l.hosted.state.Roles) {
+	if !r.Equal(l.hosted.state.Roles) {
 		l.hosted.state.Roles = r
 		l.hosted.setNewcomersLocked(r.Newcomers)
 		proc.Signal(in.wake)
@@ -105,26 +105,26 @@ func (l *leadership) announceMembers(ctx context.Context) ([]raft.Membership, er
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{ID: l.hosted.cluster.ID, Start: l.hosted.cluster.Start}
+	c := &Cluster{ID: l.hosted.cluster.ID, Start: l.hosted.cluster.Start}
 	for _, m := range memberships {
 		c.Version += m.ConfigChangeID
 		for _, x := range m.Members {
-			if !c.hasMember(x.ID) {
+			if !c.HasMember(x.ID) {
 				voting := !slices.ContainsFunc(memberships, func(other raft.Membership) bool { return !other.IsVoter(x.ID) })
-				c.Members = append(c.Members, member{x.ID, x.Address, voting})
+				c.Members = append(c.Members, Member{ID: x.ID, Address: x.Address, Voting: voting})
 			}
 		}
 	}
-	slices.SortFunc(c.Members, func(a, b member) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(c.Members, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
 	in := l.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	known := in.following.cluster
-	if !c.is(known) {
+	if !c.Is(known) {
 		return nil, errAbandoned
 	}
 	for i, m := range c.Members { // gossip may not have brought the address of a new member yet
-		if j := slices.IndexFunc(known.Members, func(other member) bool { return other.ID == m.ID }); m.Address == "" && j >= 0 {
+		if j := slices.IndexFunc(known.Members, func(other Member) bool { return other.ID == m.ID }); m.Address == "" && j >= 0 {
 			c.Members[i].Address = known.Members[j].Address
 		}
 	}
@@ -142,7 +142,7 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	c, s := in.following.cluster, situation{self: l.hosted.id}
-	if !c.is(l.hosted.cluster) {
+	if !c.Is(l.hosted.cluster) {
 		return s, false
 	}
 	leavingSince, promotedAt := make(map[uint64]time.Duration), make(map[uint64]time.Duration)
@@ -168,14 +168,14 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 	listsDiffer := false
 	for _, address := range in.list.addresses {
 		switch r, contact := in.reportFromLocked(address), in.contacts[address]; {
-		case slices.ContainsFunc(c.Members, func(m member) bool { return m.Address == address }):
+		case slices.ContainsFunc(c.Members, func(m Member) bool { return m.Address == address }):
 		case r == nil:
 			s.unasked = s.unasked || contact == nil || contact.err == nil
-		case r.Available && r.Level >= level && r.Groups == in.cfg.Engine.Groups && (r.follows(c) || r.Cluster == nil && r.List == own.List && isFollowable):
+		case r.Available && r.Level >= level && r.Groups == in.cfg.Engine.Groups && (r.Follows(c) || r.Cluster == nil && r.List == own.List && isFollowable):
 			s.candidates = append(s.candidates, in.describeInstanceLocked(address))
 		case r.Available && r.Cluster == nil && r.List != own.List: // it adopts a single member only from the same list
 			listsDiffer = true
-		case r.follows(c) && r.Replica != nil && !r.Leaving: // its removed replica is stopping, which a stalled disk can prevent
+		case r.Follows(c) && r.Replica != nil && !r.Leaving: // its removed replica is stopping, which a stalled disk can prevent
 			// A new leader may never have heard that it ran.
 			s.unasked = s.unasked || contact != nil && in.Uptime()-max(contact.runningAt, l.since) < 2*in.silenceLimit()
 		}
@@ -193,9 +193,9 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 // hasUnlistedCandidateLocked reports whether an available instance lists this one, but no answer has named it yet. Behind
 // a cache, even an answer that was requested after its report can lack it.
 func (in *Instance) hasUnlistedCandidateLocked() bool {
-	return in.findReportLocked(func(r *report) bool {
+	return in.findReportLocked(func(r *Report) bool {
 		isUnlisted := in.contacts[r.Address].listsUs && !in.list.wasNamed(r.Address)
-		return isUnlisted && r.Available && (r.Cluster == nil || r.follows(in.following.cluster))
+		return isUnlisted && r.Available && (r.Cluster == nil || r.Follows(in.following.cluster))
 	}) != nil
 }
 
@@ -206,14 +206,14 @@ func (in *Instance) describeInstanceLocked(address string) instanceInfo {
 		r, info.reportAge = c.report, in.Uptime()-c.heardAt
 	}
 	if r != nil {
-		info.zone, info.machine, info.age, info.needsVote = r.Zone, r.Machine, max(r.Age, r.Uptime), r.needsVote()
+		info.zone, info.machine, info.age, info.needsVote = r.Zone, r.Machine, max(r.Age, r.Uptime), r.NeedsVote()
 		info.crashes = r.Crashes
 	}
 	return info
 }
 
 // uptimeOfLocked returns the present uptime of the instance that sent r, its latest report.
-func (in *Instance) uptimeOfLocked(r *report) time.Duration {
+func (in *Instance) uptimeOfLocked(r *Report) time.Duration {
 	if c := in.contacts[r.Address]; c != nil {
 		return r.Uptime + in.Uptime() - c.heardAt
 	}
@@ -222,17 +222,17 @@ func (in *Instance) uptimeOfLocked(r *report) time.Duration {
 
 // describeLocked assesses a member from its instance's report and, for a voter, from its Raft messages. A new leader
 // may not have heard from a healthy member yet, so silence counts only from the start of the leadership.
-func (l *leadership) describeLocked(m member, health []locktype.ReplicaHealth) instanceInfo {
+func (l *leadership) describeLocked(m Member, health []locktype.ReplicaHealth) instanceInfo {
 	in := l.in
 	info := in.describeInstanceLocked(m.Address)
 	info.id, info.voting, info.caughtUp = m.ID, m.Voting, m.Voting
 	r := in.reportFromLocked(m.Address)
-	isHosted := r != nil && r.hosts(in.following.cluster, m.ID)
+	isHosted := r != nil && r.Hosts(in.following.cluster, m.ID)
 	hasLost := r != nil && !isHosted && !r.Resuming
 	if isHosted {
 		info.leaving = r.Leaving
 		info.overdue = r.Leaving && r.Hurried
-		info.caughtUp, info.retiring, info.drained = info.caughtUp || r.running(), r.Replica.Retiring, r.Replica.Drained
+		info.caughtUp, info.retiring, info.drained = info.caughtUp || r.Running(), r.Replica.Retiring, r.Replica.Drained
 	}
 	silence := in.Uptime() - l.since
 	switch i := slices.IndexFunc(health, func(h locktype.ReplicaHealth) bool { return h.ID == m.ID }); {
@@ -267,7 +267,7 @@ func (l *leadership) take(ctx context.Context, s step) error {
 	case stepInvite:
 		return l.invite(ctx, s.address)
 	case stepPromote:
-		_, err := in.call(ctx, s.address, message{Promote: s.id})
+		_, err := in.call(ctx, s.address, Message{Promote: s.id})
 		l.promotedAt[s.id] = cmp.Or(l.promotedAt[s.id], in.Uptime())
 		return err
 	case stepRetire:
@@ -276,7 +276,7 @@ func (l *leadership) take(ctx context.Context, s step) error {
 			in.retire(l.hosted.cluster, s.id)
 			return nil
 		}
-		_, err := in.call(ctx, s.address, message{Retire: s.id})
+		_, err := in.call(ctx, s.address, Message{Retire: s.id})
 		return err
 	}
 	in.mu.Lock()
@@ -288,13 +288,13 @@ func (l *leadership) take(ctx context.Context, s step) error {
 // invite adds a member for the instance at address, and asks that instance to host it. If it does not, the next plan
 // removes the member.
 func (l *leadership) invite(ctx context.Context, address string) error {
-	switch response, err := l.in.call(ctx, address, message{}); { // its last report may be seconds old
+	switch response, err := l.in.call(ctx, address, Message{}); { // its last report may be seconds old
 	case err != nil:
 		return err
-	case !response.Report.Available || !response.Report.follows(l.hosted.cluster):
+	case !response.Report.Available || !response.Report.Follows(l.hosted.cluster):
 		return errors.New("it is no longer available")
 	}
-	inv := new(invitation)
+	inv := new(Invitation)
 	_, _ = rand.Read(inv.DiskID[:]) // it never fails
 	var err error
 	if inv.Replica, err = l.replica.Roster().AddUnderNewID(ctx, address, inv.DiskID); err != nil {
@@ -303,6 +303,6 @@ func (l *leadership) invite(ctx context.Context, address string) error {
 	if _, err := l.announceMembers(ctx); err != nil {
 		return err
 	}
-	_, err = l.in.call(ctx, address, message{Invitation: inv})
+	_, err = l.in.call(ctx, address, Message{Invitation: inv})
 	return err
 }

@@ -41,7 +41,7 @@ type list struct {
 
 	maxAge   time.Duration // see answerAge
 	history  answerHistory
-	shared   *sharedAnswer // has the same addresses, or is nil
+	shared   *SharedAnswer // has the same addresses, or is nil
 	sharedBy string        // the lowest address that is known to share such an answer, or ""
 }
 

@@ -51,7 +51,7 @@ func (in *Instance) checkPauseLocked() {
 
 func (in *Instance) hasOnlyVoteLocked() bool {
 	h, c := in.hosted, in.following.cluster
-	return h != nil && h.cluster.is(c) && in.numVoters.Load() == 1 && c.voters()[h.id] == in.address
+	return h != nil && h.cluster.Is(c) && in.numVoters.Load() == 1 && c.Voters()[h.id] == in.address
 }
 
 // isIsolatedLocked reports whether this instance has the only vote, reaches no other, and may have been dropped from the
@@ -68,7 +68,7 @@ func (in *Instance) isIsolatedLocked() bool {
 	mayBeStale := in.pause.isolated && l.askedAt-in.absentAt < maxAnswerAge && len(l.addresses) > 1
 	return (isDropped || isUnknown || isDisconnected || mayBeStale) && !slices.ContainsFunc(slices.Concat(l.addresses, in.sightings.addresses()), func(address string) bool {
 		r := in.reportFromLocked(address)
-		return address != in.address && r != nil && (r.Cluster == nil || r.follows(f.cluster))
+		return address != in.address && r != nil && (r.Cluster == nil || r.Follows(f.cluster))
 	})
 }
 

@@ -7,5 +7,5 @@ import "os"
 // NameAt returns how messages name an instance without Options.Host.
 func NameAt(address string) string {
 	host, _ := os.Hostname()
-	return label{Host: host}.at(address)
+	return Label{Host: host}.At(address)
 }

@@ -18,7 +18,7 @@ type instanceInfo struct {
 	reportAge time.Duration // the time since that report
 	newcomer  bool
 	crashes   int  // see report.Crashes
-	needsVote bool // see report.needsVote
+	needsVote bool // see report.NeedsVote
 
 	voting   bool // it votes in every group
 	caughtUp bool

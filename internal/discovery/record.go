@@ -54,7 +54,7 @@ func (o owner) port() string {
 // A replicaRecord describes a hosted replica at a moment when it ran. It is immutable.
 type replicaRecord struct {
 	ID       uint64   `json:"id"`
-	Cluster  *cluster `json:"cluster"`
+	Cluster  *Cluster `json:"cluster"`
 	Manifest string   `json:"manifest"`           // see fileVersion
 	List     string   `json:"list"`               // digest of the instance's list
 	Attempts int      `json:"attempts,omitempty"` // resumptions since the replica last worked

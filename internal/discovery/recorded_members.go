@@ -20,7 +20,7 @@ type knownMembers struct {
 }
 
 type knownMember struct {
-	Cluster cluster       `json:"cluster"` // without its members
+	Cluster Cluster       `json:"cluster"` // without its members
 	ID      uint64        `json:"id"`
 	Address string        `json:"address"`
 	Age     time.Duration `json:"age"` // a lower bound on the time since the member's process started

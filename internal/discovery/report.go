@@ -12,20 +12,20 @@ import (
 // This file defines the messages between instances. They travel as JSON between different releases, so their keys must
 // not change.
 
-// A message is a request or its response. At most one of the fields of a request is set.
-type message struct {
-	Report           *report  `json:"report,omitempty"`             // describes the sender; absent from a request with Link, Call or Table
+// A Message is a request or its response. At most one of the fields of a request is set.
+type Message struct {
+	Report           *Report  `json:"report,omitempty"`             // describes the sender; absent from a request with Link, Call or Table
 	ListsYou         bool     `json:"lists_you,omitempty"`          // the sender's list names the receiver
 	ListsYourCluster bool     `json:"lists_your_cluster,omitempty"` // and most members in the receiver's latest report
 	Stalled          bool     `json:"stalled,omitempty"`            // the sender's probe passes, since only silent addresses block a founding
-	Promise          *promise `json:"promise,omitempty"`            // set if the receiver is resuming
+	Promise          *Promise `json:"promise,omitempty"`            // set if the receiver is resuming
 
 	// The fields of a request.
-	Proposal   *proposal       `json:"proposal,omitempty"`
-	Invitation *invitation     `json:"invitation,omitempty"`
+	Proposal   *Proposal       `json:"proposal,omitempty"`
+	Invitation *Invitation     `json:"invitation,omitempty"`
 	Retire     uint64          `json:"retire,omitempty"`  // the replica that must hand over its duties
 	Promote    uint64          `json:"promote,omitempty"` // the replica that must become a voter
-	Link       *linkRequest    `json:"link,omitempty"`    // turns the stream into a client's link
+	Link       *LinkRequest    `json:"link,omitempty"`    // turns the stream into a client's link
 	Call       json.RawMessage `json:"call,omitempty"`    // an administrative call for the receiver's replica
 	Table      bool            `json:"table,omitempty"`   // asks for Rows; release 6691710f closes the stream
 
@@ -35,8 +35,8 @@ type message struct {
 	Rows      []Row             `json:"rows,omitempty"`
 }
 
-// A report describes an instance. It is immutable.
-type report struct {
+// A Report describes an instance. It is immutable.
+type Report struct {
 	Instance string `json:"instance"` // random ID of the process
 	Seq      uint64 `json:"seq"`      // orders the reports of one process
 	Revision uint64 `json:"revision"` // changes with everything that a founder's judgment depends on
@@ -62,9 +62,9 @@ type report struct {
 	Available   bool `json:"available,omitempty"`   // it would accept an invitation
 	CannotFound bool `json:"cannot_host,omitempty"` // it founds no cluster: it has Join, backs off after a failed replica, or defers to an older process
 
-	Cluster   *cluster                  `json:"cluster,omitempty"`   // the cluster that it follows
-	Replica   *replicaState             `json:"replica,omitempty"`   // its replica in that cluster
-	Sightings map[uint64]sightingReport `json:"sightings,omitempty"` // of the members of that cluster
+	Cluster   *Cluster            `json:"cluster,omitempty"`   // the cluster that it follows
+	Replica   *ReplicaState       `json:"replica,omitempty"`   // its replica in that cluster
+	Sightings map[uint64]Sighting `json:"sightings,omitempty"` // of the members of that cluster
 
 	// These fields concern founding.
 	List     string        `json:"list"`               // digest of its list
@@ -73,7 +73,7 @@ type report struct {
 	Obstacle string        `json:"obstacle,omitempty"` // why it would refuse a proposal
 	Waiting  string        `json:"waiting,omitempty"`  // why it has not founded a cluster, if that falls to it
 
-	Answer *sharedAnswer `json:"answer,omitempty"` // its list, if that may replace earlier answers
+	Answer *SharedAnswer `json:"answer,omitempty"` // its list, if that may replace earlier answers
 
 	// These fields show that a list is wrong. Release 6691710f omits them, and the clocks.
 	Unlisted bool   `json:"unlisted,omitempty"` // its list fails or lacks it
@@ -81,58 +81,58 @@ type report struct {
 	Replaced string `json:"replaced,omitempty"` // ID of a cluster that must end, since one with higher tokens has run
 
 	// These fields are only shown to operators. Release 6691710f omits them.
-	Label  label            `json:"label,omitzero"`
-	Labels map[uint64]label `json:"labels,omitempty"` // of the members; set by the leader, and by all while there is none
+	Label  Label            `json:"label,omitzero"`
+	Labels map[uint64]Label `json:"labels,omitempty"` // of the members; set by the leader, and by all while there is none
 
 	// These times are in Unix milliseconds.
 	Clock      int64 `json:"clock,omitempty"`       // its wall clock
 	AgreedTime int64 `json:"agreed_time,omitempty"` // the time on which most clocks agree, if they do
 }
 
-// A label identifies an instance to operators.
-type label struct {
+// A Label identifies an instance to operators.
+type Label struct {
 	Host string `json:"host,omitempty"` // Options.Host, or the hostname
 	Key  string `json:"key,omitempty"`  // of its client, whose number would repeat from cluster to cluster
 }
 
-func (r *report) name() string { return r.Label.at(r.Address) }
+func (r *Report) Name() string { return r.Label.At(r.Address) }
 
-// follows reports whether the instance follows c, which may be nil.
-func (r *report) follows(c *cluster) bool { return c.is(r.Cluster) }
+// Follows reports whether the instance follows c, which may be nil.
+func (r *Report) Follows(c *Cluster) bool { return c.Is(r.Cluster) }
 
-// hosts reports whether the instance hosts the given replica of c.
-func (r *report) hosts(c *cluster, replica uint64) bool {
-	return r.follows(c) && r.Replica != nil && r.Replica.ID == replica
+// Hosts reports whether the instance hosts the given replica of c.
+func (r *Report) Hosts(c *Cluster, replica uint64) bool {
+	return r.Follows(c) && r.Replica != nil && r.Replica.ID == replica
 }
 
-// checksRivals reports whether the sender is newer than release 6691710f, which lacks the fields about wrong lists.
-func (r *report) checksRivals() bool { return r.Clock != 0 }
+// ChecksRivals reports whether the sender is newer than release 6691710f, which lacks the fields about wrong lists.
+func (r *Report) ChecksRivals() bool { return r.Clock != 0 }
 
-// needsVote reports whether the sender is of release 6691710f, which is ready only once it votes or five others do.
-func (r *report) needsVote() bool { return r.Age == 0 }
+// NeedsVote reports whether the sender is of release 6691710f, which is ready only once it votes or five others do.
+func (r *Report) NeedsVote() bool { return r.Age == 0 }
 
-func (r *report) hasQuorum() bool { return r.Cluster != nil && r.Replica != nil && r.Replica.Quorum }
+func (r *Report) HasQuorum() bool { return r.Cluster != nil && r.Replica != nil && r.Replica.Quorum }
 
-// running reports whether the instance's replica can grant locks.
-func (r *report) running() bool { return r.hasQuorum() && r.Replica.Ready }
+// Running reports whether the instance's replica can grant locks.
+func (r *Report) Running() bool { return r.HasQuorum() && r.Replica.Ready }
 
-// A cluster is the result of one founding, with its members as a leader has read them. It is immutable.
-type cluster struct {
+// A Cluster is the result of one founding, with its members as a leader has read them. It is immutable.
+type Cluster struct {
 	ID      string   `json:"id"`      // random
 	Start   int64    `json:"start"`   // end of the grace period, in Unix milliseconds on the median clock
 	Version uint64   `json:"version"` // grows with each change of the members
-	Members []member `json:"members"` // of any Raft group, sorted by ID
+	Members []Member `json:"members"` // of any Raft group, sorted by ID
 }
 
-// A member is a replica of a cluster.
-type member struct {
+// A Member is a replica of a cluster.
+type Member struct {
 	ID      uint64 `json:"id"`
 	Address string `json:"address"`
 	Voting  bool   `json:"voting,omitempty"` // it votes in every Raft group
 }
 
-// voters returns the addresses of the voters by replica ID. c may be nil.
-func (c *cluster) voters() map[uint64]string {
+// Voters returns the addresses of the voters by replica ID. c may be nil.
+func (c *Cluster) Voters() map[uint64]string {
 	voters := make(map[uint64]string)
 	if c != nil {
 		for _, m := range c.Members {
@@ -144,35 +144,35 @@ func (c *cluster) voters() map[uint64]string {
 	return voters
 }
 
-// is reports whether c and other come from the same founding. Either may be nil.
-func (c *cluster) is(other *cluster) bool { return c != nil && other != nil && c.ID == other.ID }
+// Is reports whether c and other come from the same founding. Either may be nil.
+func (c *Cluster) Is(other *Cluster) bool { return c != nil && other != nil && c.ID == other.ID }
 
-func (c *cluster) hasMember(id uint64) bool {
-	return slices.ContainsFunc(c.Members, func(m member) bool { return m.ID == id })
+func (c *Cluster) HasMember(id uint64) bool {
+	return slices.ContainsFunc(c.Members, func(m Member) bool { return m.ID == id })
 }
 
-// newerThan reports whether c was founded after other. The ID breaks a tie.
-func (c *cluster) newerThan(other *cluster) bool {
+// NewerThan reports whether c was founded after other. The ID breaks a tie.
+func (c *Cluster) NewerThan(other *Cluster) bool {
 	return c.Start > other.Start || c.Start == other.Start && c.ID > other.ID
 }
 
-// A replicaState describes a hosted replica.
-type replicaState struct {
+// A ReplicaState describes a hosted replica.
+type ReplicaState struct {
 	ID uint64 `json:"id"`
 	RaftState
 	Retiring bool     `json:"retiring,omitempty"` // it is handing over its duties, or has done so
 	Drained  bool     `json:"drained,omitempty"`  // it has handed them over, and waits for its removal
-	Summary  *summary `json:"summary,omitempty"`  // set by the leader
-	Roles    *roles   `json:"roles,omitempty"`    // set by the leader, unless it is of release 6691710f
+	Summary  *Summary `json:"summary,omitempty"`  // set by the leader
+	Roles    *Roles   `json:"roles,omitempty"`    // set by the leader, unless it is of release 6691710f
 }
 
-// roles is what the leader has decided about its members. It is immutable.
-type roles struct {
+// Roles is what the leader has decided about its members. It is immutable.
+type Roles struct {
 	NonVoters []uint64 `json:"non_voters,omitempty"` // those that have caught up, and are not about to be promoted
 	Newcomers []uint64 `json:"newcomers,omitempty"`
 }
 
-func (r *roles) equal(other *roles) bool {
+func (r *Roles) Equal(other *Roles) bool {
 	return other != nil && slices.Equal(r.NonVoters, other.NonVoters) && slices.Equal(r.Newcomers, other.Newcomers)
 }
 
@@ -184,30 +184,30 @@ type RaftState struct {
 	Voters map[uint64]string `json:"voters,omitempty"` // of the first group, with their addresses
 }
 
-// A proposal asks an instance to give up its cluster for a new one.
-type proposal struct {
-	Cluster  *cluster      `json:"cluster"`
+// A Proposal asks an instance to give up its cluster for a new one.
+type Proposal struct {
+	Cluster  *Cluster      `json:"cluster"`
 	Instance string        `json:"instance"` // Instance and Revision identify the report that the founder has judged
 	Revision uint64        `json:"revision"`
 	Grace    time.Duration `json:"grace"` // the founder's
 }
 
-// A promise tells a resuming process that the sender agrees to no founding by an answer from before the restart that
+// A Promise tells a resuming process that the sender agrees to no founding by an answer from before the restart that
 // lacks its address.
-type promise struct {
+type Promise struct {
 	Instance       string        `json:"instance"`                   // the process to which it is made
 	Following      time.Duration `json:"following"`                  // for how long the sender has followed the cluster in its report without a break
 	ListIsComplete bool          `json:"list_is_complete,omitempty"` // as far as the sender can tell
 }
 
-// An invitation asks an instance to host a replica that was just added to the cluster in the sender's report.
-type invitation struct {
+// An Invitation asks an instance to host a replica that was just added to the cluster in the sender's report.
+type Invitation struct {
 	Replica uint64      `json:"replica"`
 	DiskID  peer.DiskID `json:"disk"` // the log has bound it to the replica ID
 }
 
-// A linkRequest asks for a client's link to the receiver's replica.
-type linkRequest struct {
+// A LinkRequest asks for a client's link to the receiver's replica.
+type LinkRequest struct {
 	Cluster string `json:"cluster"` // ID of the cluster that the sender follows
 	Address string `json:"address"` // of the sender
 }

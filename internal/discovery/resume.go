@@ -54,15 +54,15 @@ func (in *Instance) resumeTargetsLocked() (targets []string) {
 
 // awaitsProofLocked takes in a report while the instance is resuming, and reports whether it must not adopt the sender's
 // cluster yet. That would discard a replica which the sender may not have missed yet.
-func (in *Instance) awaitsProofLocked(r *report) bool {
+func (in *Instance) awaitsProofLocked(r *Report) bool {
 	p := in.resuming
 	if p == nil {
 		return false
 	}
-	if r.Replaced == p.Cluster.ID || r.follows(p.Cluster) && r.Cluster.Version > p.Cluster.Version && !r.Cluster.hasMember(p.ID) {
+	if r.Replaced == p.Cluster.ID || r.Follows(p.Cluster) && r.Cluster.Version > p.Cluster.Version && !r.Cluster.HasMember(p.ID) {
 		in.giveUpResumingLocked("it was removed, or its cluster replaced")
 	}
-	if in.maybeResumeLocked(); in.resuming == nil || !r.follows(p.Cluster) || !r.hasQuorum() {
+	if in.maybeResumeLocked(); in.resuming == nil || !r.Follows(p.Cluster) || !r.HasQuorum() {
 		return false
 	}
 	if p.adoptAfter == 0 {
@@ -106,9 +106,9 @@ func (in *Instance) resumeObstacleLocked() string {
 	case !in.MayServe(): // it would write a record without the replica
 		return "the process has just started, or was paused"
 	}
-	isSuccessor := func(r *report) bool { return !r.follows(p.Cluster) && in.showsRivalLocked(r) && isListed(r, &in.list) }
+	isSuccessor := func(r *Report) bool { return !r.Follows(p.Cluster) && in.showsRivalLocked(r) && isListed(r, &in.list) }
 	if r := in.findReportLocked(isSuccessor); r != nil { // a wrong list may have led to a founding without the witness
-		return "another cluster is running at " + r.name()
+		return "another cluster is running at " + r.Name()
 	}
 	obstacle := in.staysListedObstacleLocked(p)
 	if obstacle == "" || in.hasWitnessLocked(p) || in.isGapShortLocked(p) {
@@ -155,9 +155,9 @@ func (in *Instance) giveUpResumingLocked(why string) {
 // needed its acceptance.
 func (in *Instance) hasWitnessLocked(p *resumption) bool {
 	gap := in.gap(p.replicaRecord)
-	return in.findReportLocked(func(r *report) bool {
+	return in.findReportLocked(func(r *Report) bool {
 		given := in.contacts[r.Address].promise
-		return given != nil && in.list.has(r.Address) && r.follows(p.Cluster) && given.Following-given.Following/8 > gap // an eighth for drift
+		return given != nil && in.list.has(r.Address) && r.Follows(p.Cluster) && given.Following-given.Following/8 > gap // an eighth for drift
 	}) != nil
 }
 
@@ -178,7 +178,7 @@ func (in *Instance) isGapShortLocked(p *resumption) bool {
 			return false
 		}
 		r, c := in.reportFromLocked(address), in.contacts[address]
-		return r == nil || c.promise == nil || !c.promise.ListIsComplete || r.List != l.digest || r.Cluster != nil && !r.follows(p.Cluster)
+		return r == nil || c.promise == nil || !c.promise.ListIsComplete || r.List != l.digest || r.Cluster != nil && !r.Follows(p.Cluster)
 	})
 }
 
@@ -199,7 +199,7 @@ func (all promises) obstacle(l *list, nameOf func(address string) string) string
 }
 
 // exchangePromisesLocked records the promise in m, and makes one if its sender is resuming.
-func (in *Instance) exchangePromisesLocked(c *contact, m *message) {
+func (in *Instance) exchangePromisesLocked(c *contact, m *Message) {
 	if c.promise = nil; m.Promise != nil && m.Promise.Instance == in.id {
 		c.promise = m.Promise
 	}
@@ -210,11 +210,11 @@ func (in *Instance) exchangePromisesLocked(c *contact, m *message) {
 }
 
 // promiseLocked returns the promise for a message to c, or nil if that is not resuming.
-func (in *Instance) promiseLocked(c *contact) *promise {
+func (in *Instance) promiseLocked(c *contact) *Promise {
 	if !c.report.Resuming || !in.MayServe() && in.following.cluster != nil { // a pause may not be noticed yet
 		return nil
 	}
-	return &promise{
+	return &Promise{
 		Instance: c.promisedTo, Following: in.Uptime() - max(in.following.since, in.absentAt),
 		ListIsComplete: in.listProblemLocked() == "" && in.omissionLocked(in.possibleFoundersLocked()) == "" && !in.wantsRestoreLocked(),
 	}

@@ -144,7 +144,7 @@ func (in *Instance) noteDialError(ctx context.Context, address string, err error
 }
 
 // noteMessage takes in a request or response from address.
-func (in *Instance) noteMessage(address string, m *message) {
+func (in *Instance) noteMessage(address string, m *Message) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	ro, r, now := &in.rollout, m.Report, in.Uptime()
@@ -158,7 +158,7 @@ func (in *Instance) noteMessage(address string, m *message) {
 		in.noteOutcomeLocked(address, outcomeAnswers)
 	}
 	switch {
-	case r.hasQuorum():
+	case r.HasQuorum():
 		ro.holdUntil = now + in.rolloutWait()
 	case m.Stalled || r.Cluster != nil && r.Quiet >= in.rolloutWait():
 		if ro.outcomes != nil && in.list.has(address) { // the sender has waited already

@@ -115,7 +115,7 @@ func (f *ServiceForwarder) attempt(ctx context.Context, call *serviceCall, reque
 		return serviceAttempt{err: err}
 	}
 	body, err := request()
-	if limit := maxMessageBytes / 2; len(body) > limit { // the voter would close the stream, which other callers share
+	if limit := MaxMessageBytes / 2; len(body) > limit { // the voter would close the stream, which other callers share
 		err = fmt.Errorf("%w: the request has %d bytes, and must have at most %d", errs.ErrInvalid, len(body), limit)
 	}
 	if err != nil {
@@ -153,7 +153,7 @@ func (f *ServiceForwarder) chooseLocked(call *serviceCall) (*serviceStream, erro
 	if !in.following.ran {
 		return nil, fmt.Errorf("%w: %s", errs.ErrNoQuorum, in.waitReasonLocked())
 	}
-	voters := slices.Sorted(maps.Values(in.following.cluster.voters()))
+	voters := slices.Sorted(maps.Values(in.following.cluster.Voters()))
 	maps.DeleteFunc(f.voters, func(address string, v *voterState) bool { return v.err != nil && !slices.Contains(voters, address) })
 	var chosen *serviceStream
 	var undialed []string

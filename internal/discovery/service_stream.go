@@ -69,7 +69,7 @@ func (s *serviceStream) readResponses(ctx context.Context) error {
 	defer s.Close()
 	defer context.AfterFunc(ctx, s.Close)()
 	for {
-		f, err := receiveJSON[serviceFrame](s.Stream, peer.MaxPayload) // a response grows with the number of lost holds
+		f, err := Receive[serviceFrame](s.Stream, peer.MaxPayload) // a response grows with the number of lost holds
 		if err != nil {
 			return err
 		}
@@ -125,7 +125,7 @@ func (f serviceFrame) result() (json.RawMessage, error) {
 }
 
 func sendOrClose(s *peer.Stream, f serviceFrame) {
-	if send(s, f) != nil {
+	if Send(s, f) != nil {
 		s.Close()
 	}
 }
@@ -146,7 +146,7 @@ func (in *Instance) serveServiceStream(clusterID string, s *peer.Stream) {
 	context.AfterFunc(ctx, s.Close)
 	var cancels sync.Map // by ID
 	for {
-		f, err := receiveJSON[serviceFrame](s, maxMessageBytes)
+		f, err := Receive[serviceFrame](s, MaxMessageBytes)
 		if err != nil {
 			return
 		}

@@ -25,7 +25,7 @@ func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) hea
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	seen, groups := in.observationLocked(), []locktype.GroupStatus(nil)
-	s.Voters, s.Unreachable = in.following.cluster.voters(), make(map[uint64]error)
+	s.Voters, s.Unreachable = in.following.cluster.Voters(), make(map[uint64]error)
 	if c := in.cfg.Engine.Certificates; c != nil {
 		s.CertificateStart, s.Certificate = c.Validity()
 	}
@@ -36,7 +36,7 @@ func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) hea
 		s.Client = false
 		seen.Own = &ownHealth
 	} else if led != nil {
-		s.ClusterID, seen.Reported, groups = led.ClusterID, new(led.health()), led.Groups
+		s.ClusterID, seen.Reported, groups = led.ClusterID, new(led.HealthWithErrors()), led.Groups
 		if !in.hasLeaderLocked() {
 			in.reassessVotersLocked(seen.Reported)
 		}
@@ -91,7 +91,7 @@ func (in *Instance) reassessVotersLocked(h *locktype.Health) {
 	for i := range h.Replicas {
 		voter := &h.Replicas[i]
 		r := in.reportFromLocked(voter.Address)
-		if voter.Reachable, voter.Err = r != nil && r.hosts(in.following.cluster, voter.ID), nil; voter.Reachable {
+		if voter.Reachable, voter.Err = r != nil && r.Hosts(in.following.cluster, voter.ID), nil; voter.Reachable {
 			h.Reachable++
 		} else if c := in.contacts[voter.Address]; c != nil {
 			voter.Err = c.err
@@ -195,8 +195,8 @@ func (in *Instance) foundingObstacleLocked() (health.Cause, string) {
 	cause := health.NoCluster
 	for _, address := range in.list.addresses {
 		switch r := in.reportFromLocked(address); {
-		case r == nil || r.follows(in.following.cluster):
-		case !r.running():
+		case r == nil || r.Follows(in.following.cluster):
+		case !r.Running():
 			if r.Groups != in.cfg.Engine.Groups {
 				cause = health.Mismatch
 			}
@@ -206,7 +206,7 @@ func (in *Instance) foundingObstacleLocked() (health.Cause, string) {
 			return health.BadList, health.Message{
 				Problem: "a cluster is running at " + in.nameOf(address) + ", but has a different discovery list",
 				Step:    health.ListAdvice,
-				Details: "it may belong to another deployment, and has the voters " + peer.Printable(abbreviate(slices.Sorted(maps.Values(r.Cluster.voters())))),
+				Details: "it may belong to another deployment, and has the voters " + peer.Printable(abbreviate(slices.Sorted(maps.Values(r.Cluster.Voters())))),
 			}.String()
 		default:
 			return health.BadList, health.Advise("a cluster is running at "+in.nameOf(address)+", whose discovery list lacks this instance", health.ListAdvice)

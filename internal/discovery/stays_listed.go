@@ -64,19 +64,19 @@ func (in *Instance) staysListedObstacleLocked(p *resumption) string {
 	if doubt := in.doubtStaysListedLocked(p); doubt != "" {
 		return doubt
 	}
-	wantsRestore := func(r *report) bool { return r.WantsRestore && in.list.has(r.Address) }
+	wantsRestore := func(r *Report) bool { return r.WantsRestore && in.list.has(r.Address) }
 	if in.wantsRestoreLocked() || in.findReportLocked(wantsRestore) != nil { // all may have been restarted for that
 		return "an instance has Options.Restore"
 	}
 
 	// The rest matters only if the option was set by mistake.
-	knowsOtherCluster := func(r *report) bool {
-		followsOther := r.Cluster != nil && !r.follows(p.Cluster)
+	knowsOtherCluster := func(r *Report) bool {
+		followsOther := r.Cluster != nil && !r.Follows(p.Cluster)
 		resumesOther := r.Recorded != "" && r.Recorded != p.Cluster.ID
 		return in.list.has(r.Address) && (followsOther || resumesOther)
 	}
 	if r := in.findReportLocked(knowsOtherCluster); r != nil {
-		return r.name() + " knows another cluster"
+		return r.Name() + " knows another cluster"
 	}
 	isPending := func(address string) bool {
 		c := in.contacts[address]

@@ -12,8 +12,8 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A summary is the part of the leader's Status that the other instances show. It is immutable.
-type summary struct {
+// A Summary is the part of the leader's Status that the other instances show. It is immutable.
+type Summary struct {
 	ClusterID string                 `json:"cluster_id"`
 	Level     byte                   `json:"level"`
 	Health    locktype.Health        `json:"health"` // without the errors of its replicas
@@ -21,8 +21,8 @@ type summary struct {
 	Groups    []locktype.GroupStatus `json:"groups"`
 }
 
-func summarize(s locktype.Status) *summary {
-	sum := &summary{ClusterID: s.ClusterID, Level: byte(s.Level), Health: s.Health, Errors: make(map[uint64]string), Groups: s.Groups}
+func Summarize(s locktype.Status) *Summary {
+	sum := &Summary{ClusterID: s.ClusterID, Level: byte(s.Level), Health: s.Health, Errors: make(map[uint64]string), Groups: s.Groups}
 	for i, r := range s.Health.Replicas {
 		if r.Err != nil {
 			sum.Errors[r.ID], sum.Health.Replicas[i].Err = r.Err.Error(), nil
@@ -31,8 +31,8 @@ func summarize(s locktype.Status) *summary {
 	return sum
 }
 
-// health returns a copy of the health, with its errors.
-func (s *summary) health() locktype.Health {
+// HealthWithErrors returns a copy of the health, with its errors.
+func (s *Summary) HealthWithErrors() locktype.Health {
 	h := s.Health
 	h.Summary, h.Replicas = peer.Printable(h.Summary), slices.Clone(h.Replicas)
 	for i, r := range h.Replicas {
@@ -43,8 +43,8 @@ func (s *summary) health() locktype.Health {
 	return h
 }
 
-// lowestToken returns the lowest counter of any group. It is zero if s is nil, or the grace period is not over.
-func (s *summary) lowestToken() fencing.Token {
+// LowestToken returns the lowest counter of any group. It is zero if s is nil, or the grace period is not over.
+func (s *Summary) LowestToken() fencing.Token {
 	if s == nil || len(s.Groups) == 0 {
 		return 0
 	}
@@ -53,19 +53,19 @@ func (s *summary) lowestToken() fencing.Token {
 
 // observed is what an instance has learned from the summaries of successive leaders.
 type observed struct {
-	summary *summary // the latest of the cluster that the instance follows, or nil
+	summary *Summary // the latest of the cluster that the instance follows, or nil
 	source  uint64   // the replica that made it
 
 	// The sums of the counters of GroupStatus, by group. They only grow, whereas each replica counts from its own start.
 	grants, queued [limits.MaxGroups]uint64
 
 	token   fencing.Token // the highest in any summary
-	tokenOf *cluster      // that granted it
+	tokenOf *Cluster      // that granted it
 	tokenAt time.Duration // the uptime at which it was last reported
 }
 
 // record takes in the summary of a replica of c, if it has one.
-func (o *observed) record(c *cluster, r *replicaState, now time.Duration) {
+func (o *observed) record(c *Cluster, r *ReplicaState, now time.Duration) {
 	s := r.Summary
 	if s == nil || len(s.Groups) > limits.MaxGroups {
 		return

@@ -17,7 +17,7 @@ type Table struct {
 
 // A Row describes an address that is listed or a member's. It travels between releases, so its keys must not change.
 type Row struct {
-	label
+	Label
 	Name    string `json:"-"` // the host, host@address if that is shared, or the address if it is unknown
 	Address string `json:"address"`
 	Zone    string `json:"zone,omitempty"`
@@ -43,7 +43,7 @@ func (in *Instance) Table(ctx context.Context) Table {
 	defer n.mu.Unlock()
 	sharers := make(map[string]int)
 	for _, r := range t.Rows {
-		n.byAddress[r.Address] = cmp.Or(r.clean(), n.byAddress[r.Address]) // a new leader has never heard the dead
+		n.byAddress[r.Address] = cmp.Or(r.Clean(), n.byAddress[r.Address]) // a new leader has never heard the dead
 		sharers[n.byAddress[r.Address].Host]++
 	}
 	name := func(host, address string) string {
@@ -60,7 +60,7 @@ func (in *Instance) Table(ctx context.Context) Table {
 			t.Names[r.Client] = t.Rows[i].Name
 		}
 	}
-	t.Self = name(in.label.clean().Host, in.address)
+	t.Self = name(in.label.Clean().Host, in.address)
 	slices.SortFunc(t.Rows, func(a, b Row) int { return cmp.Compare(a.Name, b.Name) })
 	return t
 }
@@ -84,8 +84,8 @@ func (in *Instance) leaderRows(ctx context.Context) (rows []Row) {
 	}
 	defer s.Close()
 	defer context.AfterFunc(ctx, s.Close)()
-	_ = send(s, message{Table: true}) // after a failure here or below, there are no rows
-	response, _ := receiveJSON[message](s, maxMessageBytes)
+	_ = Send(s, Message{Table: true}) // after a failure here or below, there are no rows
+	response, _ := Receive[Message](s, MaxMessageBytes)
 	return response.Rows
 }
 
@@ -97,9 +97,9 @@ func (in *Instance) knownRows() (rows []Row) {
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	c, all := cmp.Or(in.following.cluster, in.names.cluster, new(cluster)), map[string]member{in.address: {}}
+	c, all := cmp.Or(in.following.cluster, in.names.cluster, new(Cluster)), map[string]Member{in.address: {}}
 	for _, address := range in.list.addresses {
-		all[address] = member{}
+		all[address] = Member{}
 	}
 	for _, m := range c.Members {
 		all[m.Address] = m
@@ -108,8 +108,8 @@ func (in *Instance) knownRows() (rows []Row) {
 	for address, m := range all {
 		r := in.reportFromLocked(address)
 		l := in.names.byAddress[address]
-		row := Row{label: l, Address: address, Client: clients[l.Key], Answers: r != nil}
-		if r == nil || r.Resuming || r.hosts(c, m.ID) { // otherwise it has restarted without its replica
+		row := Row{Label: l, Address: address, Client: clients[l.Key], Answers: r != nil}
+		if r == nil || r.Resuming || r.Hosts(c, m.ID) { // otherwise it has restarted without its replica
 			row.Replica, row.Voting = m.ID, m.Voting
 		}
 		if contact := in.contacts[address]; r != nil {
