@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 )
 
 // This file moves a running instance to another address. See docs/design/discovery.md, "A change of address".
@@ -140,8 +142,8 @@ func (in *Instance) leaveAddressLocked() {
 
 	// A cluster that never ran has no member but its founder, so nobody needs to wait for a list that names a successor.
 	f := &in.following
-	if !f.ran && f.cluster.Voters()[FounderID] == in.address {
-		delete(in.sightings, memberKey{f.cluster.ID, FounderID})
+	if !f.ran && f.cluster.Voters()[report.FounderID] == in.address {
+		delete(in.sightings, memberKey{f.cluster.ID, report.FounderID})
 		in.abandonLocked()
 	}
 }

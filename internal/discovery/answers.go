@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 )
 
 // Behind several caches, a list that keeps changing is never the same at all instances. This file lets them agree on the
@@ -13,17 +15,9 @@ import (
 // named, and be named again after another 30 s. The rest is a margin.
 const sampleTime = 3 * maxAnswerAge
 
-// A SharedAnswer is an answer of Discover that may take the place of earlier ones. It is immutable.
-type SharedAnswer struct {
-	From      string   `json:"from"` // the instance that got it
-	Addresses []string `json:"addresses"`
-	Added     []string `json:"added"`             // those of them that a cached answer may still lack
-	Removed   []string `json:"removed,omitempty"` // the other addresses in that instance's recent answers
-}
-
 // replaces reports whether a is later than answer, provided that all its addresses have a running
 // instance. A founding checks that. members are the addresses that only an instance's own answer may show to be gone.
-func replaces(a *SharedAnswer, answer, members []string) bool {
+func replaces(a *report.SharedAnswer, answer, members []string) bool {
 	if !slices.Contains(answer, a.From) {
 		return false
 	}
@@ -99,12 +93,12 @@ func (h *answerHistory) isOld(address string) bool {
 }
 
 // share returns the latest answer of the instance at from, or nil if it may be a sample or can replace no other.
-func (h *answerHistory) share(from string) *SharedAnswer {
+func (h *answerHistory) share(from string) *report.SharedAnswer {
 	added := slices.DeleteFunc(slices.Clone(h.latest), h.isOld)
 	if h.askedAt-h.consistentSince < sampleTime || len(added) == 0 || !slices.Contains(h.latest, from) {
 		return nil
 	}
-	return &SharedAnswer{From: from, Addresses: h.latest, Added: added, Removed: without(slices.Sorted(maps.Keys(h.named)), h.latest)}
+	return &report.SharedAnswer{From: from, Addresses: h.latest, Added: added, Removed: without(slices.Sorted(maps.Keys(h.named)), h.latest)}
 }
 
 // latestAnswer returns the answer that was requested at askedAt or, during a long outage, a later one in its place.
@@ -134,7 +128,7 @@ func (in *Instance) latestAnswer(answer []string, askedAt time.Duration) []strin
 }
 
 // lowestWith returns the answer with these addresses that is from the lowest address, or nil.
-func lowestWith(answers []*SharedAnswer, addresses []string) (lowest *SharedAnswer) {
+func lowestWith(answers []*report.SharedAnswer, addresses []string) (lowest *report.SharedAnswer) {
 	for _, a := range answers {
 		if slices.Equal(a.Addresses, addresses) && (lowest == nil || a.From < lowest.From) {
 			lowest = a
@@ -144,7 +138,7 @@ func lowestWith(answers []*SharedAnswer, addresses []string) (lowest *SharedAnsw
 }
 
 // sharedAnswersLocked returns the answers that this instance and those in contact with it share, and those that they relay.
-func (in *Instance) sharedAnswersLocked() (direct, relayed []*SharedAnswer) {
+func (in *Instance) sharedAnswersLocked() (direct, relayed []*report.SharedAnswer) {
 	// Whoever shares an answer may have to found by it. With Join, its list need not even be right.
 	if !in.cfg.Engine.Join && in.Uptime() >= in.hostAfter && in.Uptime()-in.following.quorumAt >= maxAnswerAge {
 		if own := in.list.history.share(in.address); own != nil {

@@ -6,11 +6,13 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 )
 
 // sharing returns the report of host n, which shares an answer.
-func sharing(n int, addresses, added, removed []string) *Report {
-	return &Report{Address: addr(n), Groups: 1, Answer: &SharedAnswer{From: addr(n), Addresses: addresses, Added: added, Removed: removed}}
+func sharing(n int, addresses, added, removed []string) *report.Report {
+	return &report.Report{Address: addr(n), Groups: 1, Answer: &report.SharedAnswer{From: addr(n), Addresses: addresses, Added: added, Removed: removed}}
 }
 
 // query gives the instance its next answer of Discover, and returns the list that results.
@@ -32,7 +34,7 @@ func (in *testInstance) queryFor(d time.Duration, answers ...[]int) {
 }
 
 func TestSharedAnswerIsRefused(t *testing.T) {
-	for name, r := range map[string]*Report{
+	for name, r := range map[string]*report.Report{
 		"it is from an unlisted instance":        sharing(4, addrs(1, 2, 4), addrs(4), addrs(3)),
 		"its list never named a dropped address": sharing(2, addrs(1, 2, 4), addrs(4), nil),
 		"no cache explains the added address":    sharing(2, addrs(1, 2, 4), addrs(1), addrs(3)),

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
@@ -98,7 +99,7 @@ func (in *Instance) leadClocksLocked() {
 }
 
 // readClockLocked takes in the clocks in r, which answers a request that was sent at askedAt on the lease clock.
-func (in *Instance) readClockLocked(r *Report, askedAt time.Duration) {
+func (in *Instance) readClockLocked(r *report.Report, askedAt time.Duration) {
 	now := in.LeaseClock()
 	in.contactLocked(r.Address).clock = reading{r.Clock, askedAt, now}
 	if f := &in.following; r.Address == f.leader && r.Follows(f.cluster) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -13,11 +14,11 @@ import (
 
 // A contact is what this instance knows of another address. Instance.mu guards it, and its times are uptimes.
 type contact struct {
-	report          *Report  // the latest one; nil before the first
-	listsUs         bool     // message.ListsYou of that report
-	listsOurCluster bool     // and its ListsYourCluster
-	promise         *Promise // and its Promise, if that is to this process
-	promisedTo      string   // the latest process at the address to which this instance has made one
+	report          *report.Report  // the latest one; nil before the first
+	listsUs         bool            // message.ListsYou of that report
+	listsOurCluster bool            // and its ListsYourCluster
+	promise         *report.Promise // and its Promise, if that is to this process
+	promisedTo      string          // the latest process at the address to which this instance has made one
 	heardAt         time.Duration
 	answeringSince  time.Duration // of the first report after the latest silence
 	runningAt       time.Duration // of the latest report of a running replica
@@ -67,7 +68,7 @@ func (in *Instance) silenceLimit() time.Duration {
 
 // reportFromLocked returns the current report of the instance at address, which may be this one, or nil if it does not
 // answer.
-func (in *Instance) reportFromLocked(address string) *Report {
+func (in *Instance) reportFromLocked(address string) *report.Report {
 	if address == in.address {
 		return in.reportLocked()
 	}
@@ -115,7 +116,7 @@ func (in *Instance) startExchangeLocked(address string) {
 	}
 	stream := c.takeStream(in.Uptime())
 	in.Go(func() {
-		_, stream, _ = in.exchange(in.Ctx, address, stream, Message{}) // it records the error
+		_, stream, _ = in.exchange(in.Ctx, address, stream, report.Message{}) // it records the error
 		in.releaseStream(c, stream)
 	})
 }
@@ -146,7 +147,7 @@ func (in *Instance) takeOpenStream(ctx context.Context, address string) (*contac
 //
 // The steps of a handover prefer the open stream, because the sidecar of a terminating pod may allow no new connection.
 // Other requests dial. An invitation must fail behind such a sidecar, since the new replica could not reach its leader.
-func (in *Instance) call(ctx context.Context, address string, request Message) (Message, error) {
+func (in *Instance) call(ctx context.Context, address string, request report.Message) (report.Message, error) {
 	var owner *contact
 	var s *peer.Stream
 	if isHandover := request.Promote != 0 || request.Retire != 0; isHandover {
@@ -170,7 +171,7 @@ func (in *Instance) call(ctx context.Context, address string, request Message) (
 // exchange sends request with this instance's report over s, or over a new stream if s is nil, and takes in the report
 // of the response. It returns the stream unless it fails. It needs no timeout, since a stream closes when its other end
 // falls silent.
-func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream, request Message) (response Message, _ *peer.Stream, err error) {
+func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream, request report.Message) (response report.Message, _ *peer.Stream, err error) {
 	startedAt, isNew := in.Uptime(), s == nil
 	if isNew {
 		if s, err = in.dial(ctx, address); err != nil && ctx.Err() == nil {
@@ -180,8 +181,8 @@ func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream
 	askedAt := in.LeaseClock()
 	if err == nil {
 		defer context.AfterFunc(ctx, s.Close)()
-		if err = Send(s, in.withReport(request, address)); err == nil {
-			response, err = ReceiveResponse(s, request)
+		if err = report.Send(s, in.withReport(request, address)); err == nil {
+			response, err = report.ReceiveResponse(s, request)
 		}
 	}
 	if err == nil {
@@ -217,7 +218,7 @@ func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream
 }
 
 // withReport adds this instance's report to a message for the instance at address.
-func (in *Instance) withReport(m Message, address string) Message {
+func (in *Instance) withReport(m report.Message, address string) report.Message {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	m.Report, m.ListsYou, m.Stalled = in.reportLocked(), in.list.has(address), in.rollout.stalled
@@ -230,7 +231,7 @@ func (in *Instance) withReport(m Message, address string) Message {
 // serve handles the requests that another instance sends over a stream.
 func (in *Instance) serve(s *peer.Stream) {
 	for {
-		request, err := ReceiveRequest(s)
+		request, err := report.ReceiveRequest(s)
 		switch {
 		case err != nil:
 			return
@@ -241,14 +242,14 @@ func (in *Instance) serve(s *peer.Stream) {
 			in.serveCall(request.Call, s)
 			return
 		case request.Table:
-			_ = Send(s, Message{Rows: in.knownRows()}) // after a failure, the next receive fails too
+			_ = report.Send(s, report.Message{Rows: in.knownRows()}) // after a failure, the next receive fails too
 			continue
 		case request.Report == nil:
 			return
 		}
 		in.noteMessage(request.Report.Address, &request)
 		in.observe(&request)
-		var response Message
+		var response report.Message
 		switch {
 		case request.Proposal != nil:
 			response.Carryover, err = in.accept(in.Ctx, request.Proposal)
@@ -262,7 +263,7 @@ func (in *Instance) serve(s *peer.Stream) {
 		if err != nil {
 			response.Refusal = err.Error()
 		}
-		if Send(s, in.withReport(response, request.Report.Address)) != nil {
+		if report.Send(s, in.withReport(response, request.Report.Address)) != nil {
 			return
 		}
 	}

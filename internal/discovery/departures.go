@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 )
 
 // A member that the list lacks may have ended, or may be newer than the answer. This file tells the two apart. See
@@ -24,7 +25,7 @@ type memberKey struct {
 
 // A sighting is what an instance knows about the time since which a member has been listed.
 type sighting struct {
-	cluster *Cluster
+	cluster *report.Cluster
 	address string
 	since   time.Duration // an uptime of this instance at which the member's process had started; may be negative
 	digest  string        // of the latest answer that the member itself is known to have got
@@ -33,13 +34,6 @@ type sighting struct {
 
 	isFromRecord bool // a former process made the sighting, and the member may have restarted since
 	mayFound     bool // the member has reported that it could found a cluster
-}
-
-// A Sighting passes on a sighting.
-type Sighting struct {
-	Age   time.Duration `json:"age"`
-	List  string        `json:"list,omitempty"`
-	Ended bool          `json:"ended,omitempty"` // the sender's list shows that the member has ended
 }
 
 // hasDeparted reports whether l, which lacks the member, was made after the member was first listed. The member has
@@ -54,11 +48,11 @@ func (s *sighting) hasDeparted(l *list) bool {
 type sightings map[memberKey]*sighting
 
 // setMembers records the present members of c, given as addresses by replica ID.
-func (all sightings) setMembers(c *Cluster, members map[uint64]string, now time.Duration) {
+func (all sightings) setMembers(c *report.Cluster, members map[uint64]string, now time.Duration) {
 	maps.DeleteFunc(all, func(key memberKey, s *sighting) bool {
 		_, isMember := members[key.replica]
 		// A founder that makes another proposal reports what became of its earlier ones.
-		isSuperseded := s.cluster.Version == 0 && c.Version == 0 && s.address == members[FounderID]
+		isSuperseded := s.cluster.Version == 0 && c.Version == 0 && s.address == members[report.FounderID]
 		return key.cluster == c.ID && !isMember || key.cluster != c.ID && isSuperseded
 	})
 	for id, address := range members {
@@ -71,12 +65,12 @@ func (all sightings) setMembers(c *Cluster, members map[uint64]string, now time.
 }
 
 // forgetBefore drops the members of the clusters that were founded before c, which is running.
-func (all sightings) forgetBefore(c *Cluster) {
+func (all sightings) forgetBefore(c *report.Cluster) {
 	maps.DeleteFunc(all, func(_ memberKey, s *sighting) bool { return c.NewerThan(s.cluster) })
 }
 
 // learn takes in what r says about the members of its cluster. own is this instance's list.
-func (all sightings) learn(r *Report, own *list, now time.Duration) {
+func (all sightings) learn(r *report.Report, own *list, now time.Duration) {
 	for id, reported := range r.Sightings {
 		s := all[memberKey{r.Cluster.ID, id}]
 		if s == nil {
@@ -99,18 +93,18 @@ func (all sightings) learn(r *Report, own *list, now time.Duration) {
 }
 
 // report returns the sightings of the members of c.
-func (all sightings) report(c *Cluster, own *list, now time.Duration) map[uint64]Sighting {
-	reports := make(map[uint64]Sighting)
+func (all sightings) report(c *report.Cluster, own *list, now time.Duration) map[uint64]report.Sighting {
+	reports := make(map[uint64]report.Sighting)
 	for key, s := range all {
 		if key.cluster == c.ID {
-			reports[key.replica] = Sighting{Age: now - s.since, List: s.digest, Ended: !own.has(s.address) && s.hasDeparted(own)}
+			reports[key.replica] = report.Sighting{Age: now - s.since, List: s.digest, Ended: !own.has(s.address) && s.hasDeparted(own)}
 		}
 	}
 	return reports
 }
 
 // knows reports whether c, which may be nil, is one of the clusters.
-func (all sightings) knows(c *Cluster) bool {
+func (all sightings) knows(c *report.Cluster) bool {
 	for key := range all {
 		if c != nil && key.cluster == c.ID {
 			return true

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 )
 
 // An instance with the list {1, 2, 3} learns of a member at host 2, and gets a report from host 3, whose list is {1, 3}.
@@ -13,26 +15,26 @@ func TestSightingsShowADeparture(t *testing.T) {
 	own := listOf(now, 1, 2, 3)
 	for _, tt := range []struct {
 		name     string
-		reported Sighting
+		reported report.Sighting
 		next     *list
 		departed bool
 	}{
-		{"the answer may be cached", Sighting{}, listOf(now+30*time.Second-1, 1), false},
-		{"the answer cannot be cached", Sighting{}, listOf(now+30*time.Second, 1), true},
-		{"the member is too young", Sighting{Age: maxAnswerAge - 1}, listOf(now, 1), false},
-		{"the member is old enough", Sighting{Age: maxAnswerAge}, listOf(now, 1), true},
-		{"an address is new to the member", Sighting{List: own.digest}, listOf(now, 1, 4), true},
-		{"no address is new", Sighting{List: own.digest}, listOf(now, 1, 3), false},
-		{"an address is new to this instance only", Sighting{List: "another"}, listOf(now, 1, 4), false},
-		{"shown for the same list", Sighting{Ended: true}, listOf(now, 1, 3), true},
-		{"shown for another list", Sighting{Ended: true}, listOf(now, 1), false},
-		{"not shown for the same list", Sighting{}, listOf(now, 1, 3), false},
+		{"the answer may be cached", report.Sighting{}, listOf(now+30*time.Second-1, 1), false},
+		{"the answer cannot be cached", report.Sighting{}, listOf(now+30*time.Second, 1), true},
+		{"the member is too young", report.Sighting{Age: maxAnswerAge - 1}, listOf(now, 1), false},
+		{"the member is old enough", report.Sighting{Age: maxAnswerAge}, listOf(now, 1), true},
+		{"an address is new to the member", report.Sighting{List: own.digest}, listOf(now, 1, 4), true},
+		{"no address is new", report.Sighting{List: own.digest}, listOf(now, 1, 3), false},
+		{"an address is new to this instance only", report.Sighting{List: "another"}, listOf(now, 1, 4), false},
+		{"shown for the same list", report.Sighting{Ended: true}, listOf(now, 1, 3), true},
+		{"shown for another list", report.Sighting{Ended: true}, listOf(now, 1), false},
+		{"not shown for the same list", report.Sighting{}, listOf(now, 1, 3), false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			all, c := make(sightings), clusterOf(1, 1, 2)
 			all.setMembers(c, c.Voters(), now)
-			all.learn(&Report{Cluster: c, List: listOf(now, 1, 3).digest, Sightings: map[uint64]Sighting{2: tt.reported}}, own, now)
-			require.Equal(t, tt.departed, all.obstacle(tt.next, Label{}.At) == "")
+			all.learn(&report.Report{Cluster: c, List: listOf(now, 1, 3).digest, Sightings: map[uint64]report.Sighting{2: tt.reported}}, own, now)
+			require.Equal(t, tt.departed, all.obstacle(tt.next, report.Label{}.At) == "")
 			require.Equal(t, tt.departed, all.report(c, tt.next, now)[2].Ended)
 			require.False(t, all.report(c, own, now)[2].Ended, "it is listed")
 		})
@@ -42,7 +44,7 @@ func TestSightingsShowADeparture(t *testing.T) {
 func TestSightingsKeepMembers(t *testing.T) {
 	for _, tt := range []struct {
 		name          string
-		first, second *Cluster
+		first, second *report.Cluster
 		want          []int
 	}{
 		{"a member is removed", clusterOf(1, 1, 1, 2), clusterOf(1, 2, 2, 3), []int{2, 3}},

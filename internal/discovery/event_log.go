@@ -3,6 +3,8 @@ package discovery
 import (
 	"log/slog"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 )
 
 // logJoining logs that this instance follows the cluster of the instance at address.
@@ -12,7 +14,7 @@ func (in *Instance) logJoining(address string) {
 
 // logVoterChanges logs each voter that was added or removed. Only the leader does so, which gives the logs of all
 // instances together one line for each change.
-func (l *leadership) logVoterChanges(before, after *Cluster) {
+func (l *leadership) logVoterChanges(before, after *report.Cluster) {
 	in, oldVoters, newVoters := l.in, before.Voters(), after.Voters()
 	for _, m := range before.Members {
 		if _, stays := newVoters[m.ID]; !m.Voting || stays {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
@@ -93,9 +94,9 @@ func (in *Instance) searchLocked() string {
 }
 
 // reportLocked returns this instance's report.
-func (in *Instance) reportLocked() *Report {
+func (in *Instance) reportLocked() *report.Report {
 	in.seq++
-	r := &Report{
+	r := &report.Report{
 		Instance: in.id, Seq: in.seq, Revision: in.revision, Label: in.label,
 		Address: in.address, Zone: in.cfg.Engine.Zone, Uptime: in.Uptime(), Groups: in.cfg.Engine.Groups, Level: in.MaxLevel,
 		Age: in.ageLocked(), Crashes: in.recentCrashesLocked(), Machine: in.cfg.Engine.BootID, Resuming: in.resuming != nil,
@@ -114,10 +115,10 @@ func (in *Instance) reportLocked() *Report {
 		r.Sightings = in.sightings.report(r.Cluster, &in.list, r.Uptime)
 	}
 	if r.Replica != nil {
-		r.Sightings[r.Replica.ID] = Sighting{Age: r.Uptime - in.movedAt, List: r.List}
+		r.Sightings[r.Replica.ID] = report.Sighting{Age: r.Uptime - in.movedAt, List: r.List}
 	}
 	if in.learnNamesLocked(r); r.Cluster != nil && (in.following.leader == in.address || !in.hasLeaderLocked()) {
-		r.Labels = make(map[uint64]Label)
+		r.Labels = make(map[uint64]report.Label)
 		for _, m := range r.Cluster.Members {
 			r.Labels[m.ID] = in.names.byReplica[m.ID].Label
 		}
@@ -126,7 +127,7 @@ func (in *Instance) reportLocked() *Report {
 }
 
 // observe takes in the report of a message.
-func (in *Instance) observe(m *Message) {
+func (in *Instance) observe(m *report.Message) {
 	r := m.Report
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -163,9 +164,9 @@ func (in *Instance) observe(m *Message) {
 }
 
 // affectsPlan reports whether the leader might act differently on one of two reports from an address.
-func affectsPlan(a, b *Report) bool {
-	stage := func(r *Report) [6]bool {
-		s := cmp.Or(r.Replica, new(ReplicaState))
+func affectsPlan(a, b *report.Report) bool {
+	stage := func(r *report.Report) [6]bool {
+		s := cmp.Or(r.Replica, new(report.ReplicaState))
 		return [6]bool{r.Leaving, r.Available, r.Cluster != nil, s.ID != 0, s.Ready, s.Drained}
 	}
 	return a.Instance != b.Instance || stage(a) != stage(b)

@@ -16,55 +16,28 @@ import (
 	"github.com/benbjohnson/clock"
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/testing/reporttest"
 	"github.com/quorumlock/quorumlock/internal/testing/simnet"
 )
 
-// addr returns the address of host n. Addresses sort as their numbers do, up to 9.
-func addr(n int) string { return fmt.Sprintf("198.19.0.%d:7000", n) }
-
-func addrs(hosts ...int) (addresses []string) {
-	for _, n := range hosts {
-		addresses = append(addresses, addr(n))
-	}
-	return addresses
-}
+var (
+	addr         = reporttest.Addr
+	addrs        = reporttest.Addrs
+	clusterOf    = reporttest.ClusterOf
+	proposedBy   = reporttest.ProposedBy
+	voterReport  = reporttest.VoterReport
+	leaderReport = reporttest.LeaderReport
+)
 
 // listOf returns the list that results from one answer.
 func listOf(askedAt time.Duration, hosts ...int) *list {
 	l := new(list)
 	l.record(addrs(hosts...), nil, askedAt, settleFactor*time.Second)
 	return l
-}
-
-// clusterOf returns a cluster that has run. The ID of each voter is the number of its host.
-func clusterOf(start int64, version uint64, voters ...int) *Cluster {
-	c := &Cluster{ID: fmt.Sprint("cluster-", start), Start: start, Version: version}
-	for _, n := range voters {
-		c.Members = append(c.Members, Member{ID: uint64(n), Address: addr(n), Voting: true})
-	}
-	return c
-}
-
-// proposedBy returns a cluster as its founder proposes it.
-func proposedBy(start int64, founder int) *Cluster {
-	c := clusterOf(start, 0, founder)
-	c.Members[0].ID = FounderID
-	return c
-}
-
-// voterReport returns the report of host n, whose replica of c has no quorum.
-func voterReport(c *Cluster, n int) *Report {
-	return &Report{Address: addr(n), Groups: 1, Cluster: c, Replica: &ReplicaState{ID: uint64(n), RaftState: RaftState{Voters: c.Voters()}}}
-}
-
-// leaderReport returns the report of host n, which leads the running cluster c.
-func leaderReport(c *Cluster, n int) *Report {
-	r := voterReport(c, n)
-	r.Replica.Ready, r.Replica.Quorum, r.Replica.Leader = true, true, uint64(n)
-	return r
 }
 
 // A fixture is a simulated network with hosts 1 to 9. A host without an instance refuses connections.
@@ -132,20 +105,20 @@ func (in *testInstance) settle(hosts ...int) {
 // ask exchanges reports with each host.
 func (in *testInstance) ask(hosts ...int) {
 	for _, address := range addrs(hosts...) {
-		_, _ = in.call(in.Ctx, address, Message{}) // the instance records a failure
+		_, _ = in.call(in.Ctx, address, report.Message{}) // the instance records a failure
 	}
 }
 
 // hear delivers a report whose sender lists the instance.
-func (in *testInstance) hear(r *Report) {
-	in.observe(&Message{Report: r, ListsYou: true})
+func (in *testInstance) hear(r *report.Report) {
+	in.observe(&report.Message{Report: r, ListsYou: true})
 	synctest.Wait()
 }
 
-func (in *testInstance) report() *Report { return in.withReport(Message{}, "").Report }
+func (in *testInstance) report() *report.Report { return in.withReport(report.Message{}, "").Report }
 
 // follow has the instance adopt the cluster of a leader, by a list of itself and all members.
-func (in *testInstance) follow(leader *Report) {
+func (in *testInstance) follow(leader *report.Report) {
 	in.t.Helper()
 	listed := []string{in.report().Address}
 	for _, m := range leader.Cluster.Members {
@@ -159,17 +132,17 @@ func (in *testInstance) follow(leader *Report) {
 }
 
 // invite has the instance host a replica of the cluster that it follows.
-func (in *testInstance) invite(id uint64, leader *Report) *fakeReplica {
+func (in *testInstance) invite(id uint64, leader *report.Report) *fakeReplica {
 	in.t.Helper()
-	require.NoError(in.t, in.acceptInvitation(&Invitation{Replica: id}, leader))
+	require.NoError(in.t, in.acceptInvitation(&report.Invitation{Replica: id}, leader))
 	return in.requireReplica()
 }
 
 // offer proposes c to the instance, as a founder that has judged the given report of it.
-func (in *testInstance) offer(c *Cluster, judged *Report) error {
+func (in *testInstance) offer(c *report.Cluster, judged *report.Report) error {
 	ctx, cancel := in.Clock.WithTimeout(in.Ctx, stuckFactor*in.unit())
 	defer cancel()
-	_, err := in.accept(ctx, &Proposal{Cluster: c, Instance: judged.Instance, Revision: judged.Revision})
+	_, err := in.accept(ctx, &report.Proposal{Cluster: c, Instance: judged.Instance, Revision: judged.Revision})
 	return err
 }
 
@@ -240,7 +213,7 @@ func (r *fakeReplica) stallClose(t *testing.T) (resume func()) {
 }
 
 func (r *fakeReplica) ClientNumbers() map[string]uint64 { return nil }
-func (r *fakeReplica) RaftState() RaftState             { return RaftState{} }
+func (r *fakeReplica) RaftState() report.RaftState      { return report.RaftState{} }
 func (r *fakeReplica) Stopped() <-chan struct{}         { return r.failed }
 
 func (r *fakeReplica) Err() error {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -17,7 +18,7 @@ const replacedCluster = "another cluster has replaced this instance's: giving up
 
 // following is an instance's relation to the cluster that it follows. Its times are uptimes.
 type following struct {
-	cluster *Cluster        // nil while it follows none
+	cluster *report.Cluster // nil while it follows none
 	ctx     context.Context // ends when the instance gives the cluster up
 	cancel  context.CancelFunc
 	ran     bool // the instance has learned that the cluster grants locks
@@ -69,7 +70,7 @@ func (in *Instance) hasLeaderLocked() bool {
 
 // learnLocked updates what the instance knows of its cluster from a report, which may be its own. listsUs tells whether
 // the sender's list names this instance.
-func (in *Instance) learnLocked(r *Report, listsUs bool) {
+func (in *Instance) learnLocked(r *report.Report, listsUs bool) {
 	f := &in.following
 	if !r.Follows(f.cluster) && !in.maybeAdoptLocked(r, listsUs) {
 		return
@@ -107,8 +108,8 @@ func (in *Instance) learnLocked(r *Report, listsUs bool) {
 }
 
 // learnRoleLocked takes in what a report from the instance's cluster says about the votes.
-func (in *Instance) learnRoleLocked(r *Report, listsUs bool) {
-	f, h, announced := &in.following, in.hosted, new(Roles)
+func (in *Instance) learnRoleLocked(r *report.Report, listsUs bool) {
+	f, h, announced := &in.following, in.hosted, new(report.Roles)
 	isFromLeader := r.Address == f.leader && r.HasQuorum()
 	if isFromLeader && (r.Replica.Roles != nil || r.Address != in.address && r.NeedsVote()) { // such a leader knows no newcomers
 		if announced = cmp.Or(r.Replica.Roles, announced); h != nil {
@@ -126,7 +127,7 @@ func (in *Instance) learnRoleLocked(r *Report, listsUs bool) {
 
 // deniesQuorumLocked reports whether the leader that r names has itself reported that it has no quorum. Its followers
 // notice that later, and believing each in turn would start a round of exchanges for every report.
-func (in *Instance) deniesQuorumLocked(leader string, r *Report) bool {
+func (in *Instance) deniesQuorumLocked(leader string, r *report.Report) bool {
 	if leader == in.address && r.Address != leader {
 		own := in.replicaStateLocked()
 		return own == nil || !own.Quorum
@@ -136,7 +137,7 @@ func (in *Instance) deniesQuorumLocked(leader string, r *Report) bool {
 }
 
 // maybeAdoptLocked follows the cluster in r if that takes precedence over the instance's own, and reports whether it did.
-func (in *Instance) maybeAdoptLocked(r *Report, listsUs bool) bool {
+func (in *Instance) maybeAdoptLocked(r *report.Report, listsUs bool) bool {
 	f := &in.following
 	if !r.HasQuorum() || r.Groups != in.cfg.Engine.Groups || r.Cluster.ID == in.replaced || f.cluster != nil && !r.Running() {
 		return false
@@ -166,7 +167,7 @@ func (in *Instance) maybeAdoptLocked(r *Report, listsUs bool) bool {
 
 // listsAllowLocked reports whether the lists show that the cluster in r is of this deployment. isMerge tells whether the
 // instance's own cluster may still be running.
-func (in *Instance) listsAllowLocked(r *Report, listsUs, isMerge bool) bool {
+func (in *Instance) listsAllowLocked(r *report.Report, listsUs, isMerge bool) bool {
 	switch f := &in.following; {
 	case f.ran && mostMembers(f.cluster, in.list.has) && !in.contacts[r.Address].listsOurCluster: // the own may only be cut off
 		return false
@@ -178,7 +179,7 @@ func (in *Instance) listsAllowLocked(r *Report, listsUs, isMerge bool) bool {
 
 // hasLowerTokensLocked reports whether the cluster in r grants tokens below one that the instance has seen in another.
 // Only a leader's report tells.
-func (in *Instance) hasLowerTokensLocked(r *Report) (isLower, isKnown bool) {
+func (in *Instance) hasLowerTokensLocked(r *report.Report) (isLower, isKnown bool) {
 	if in.cfg.Engine.Join || !r.ChecksRivals() || in.observed.token.IsZero() || in.observed.tokenOf.Is(r.Cluster) {
 		return false, true
 	}
@@ -202,14 +203,14 @@ func (in *Instance) abandonLocked() {
 }
 
 // followLocked abandons the present cluster, and follows c.
-func (in *Instance) followLocked(c *Cluster) {
+func (in *Instance) followLocked(c *report.Cluster) {
 	in.abandonLocked()
 	in.following.ctx, in.following.cancel = context.WithCancel(in.Ctx)
 	in.setClusterLocked(c)
 }
 
 // setClusterLocked records the members of the cluster that the instance follows.
-func (in *Instance) setClusterLocked(c *Cluster) {
+func (in *Instance) setClusterLocked(c *report.Cluster) {
 	in.following.hadVotersAt[min(len(in.following.cluster.Voters()), maxReplicas)] = in.Uptime()
 	in.following.cluster = c
 	in.numVoters.Store(int32(len(c.Voters())))

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
@@ -75,8 +76,8 @@ func (in *Instance) Forward(ctx context.Context, call json.RawMessage, out io.Wr
 
 func forward(ctx context.Context, s *peer.Stream, call json.RawMessage, out io.Writer) error {
 	defer context.AfterFunc(ctx, s.Close)()
-	s.SetReceiveLimit(MaxMessageBytes)
-	for err := Send(s, Message{Call: call}); err == nil; {
+	s.SetReceiveLimit(report.MaxMessageBytes)
+	for err := report.Send(s, report.Message{Call: call}); err == nil; {
 		var frame []byte
 		if frame, err = s.Receive(); err != nil || len(frame) == 0 {
 			break
@@ -149,7 +150,7 @@ func sendResult(s *peer.Stream, err error) error {
 type outputWriter struct{ s *peer.Stream }
 
 func (w outputWriter) Write(p []byte) (n int, err error) {
-	for part := range slices.Chunk(p, MaxMessageBytes-1) {
+	for part := range slices.Chunk(p, report.MaxMessageBytes-1) {
 		if err := w.s.Send(append([]byte{frameOutput}, part...)); err != nil {
 			return n, err
 		}

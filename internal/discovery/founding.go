@@ -13,13 +13,11 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 )
 
 // This file founds a cluster. Its safety rests on each condition here and in judge.go: see docs/design/discovery.md,
 // "Founding", and the model in internal/testing/spin.
-
-// FounderID is the replica ID of a cluster's first voter.
-const FounderID = 1
 
 // founderLocked returns the address of the instance that should found a cluster: the lowest listed one that is not known
 // to be unable to. Instances may disagree on it, which only delays a founding. The list must not be empty.
@@ -88,7 +86,7 @@ func (in *Instance) obstacleLocked() string {
 // omissionLocked names an instance that the list lacks although it may be running, or returns "".
 func (in *Instance) omissionLocked(members sightings) string {
 	l := &in.list
-	if r := in.findReportLocked(func(r *Report) bool { return !l.has(r.Address) && in.mayBelongLocked(r) }); r != nil {
+	if r := in.findReportLocked(func(r *report.Report) bool { return !l.has(r.Address) && in.mayBelongLocked(r) }); r != nil {
 		return health.Advise(r.Name()+" is running, but is missing from the discovery list",
 			health.ListAdvice+". If that instance belongs to another deployment, give each deployment its own Options.Cluster")
 	}
@@ -101,7 +99,7 @@ func (in *Instance) maybeFoundLocked() {
 		return
 	}
 	own := in.reportLocked()
-	reports := []*Report{own}
+	reports := []*report.Report{own}
 	var silent []string
 	for _, address := range in.list.addresses {
 		if r := in.reportFromLocked(address); r == nil {
@@ -129,7 +127,7 @@ func (in *Instance) maybeFoundLocked() {
 	if in.Discovery.NeedsGrace() {
 		start = start.Add(in.cfg.Grace)
 	}
-	c := &Cluster{ID: rand.Text(), Start: start.UnixMilli(), Members: []Member{{ID: FounderID, Address: in.address, Voting: true}}}
+	c := &report.Cluster{ID: rand.Text(), Start: start.UnixMilli(), Members: []report.Member{{ID: report.FounderID, Address: in.address, Voting: true}}}
 	in.Log.Info("bootstrapping a new cluster", "instances", len(reports))
 	in.followProposedLocked(c)
 	in.founding = true
@@ -138,7 +136,7 @@ func (in *Instance) maybeFoundLocked() {
 }
 
 // followProposedLocked follows c, which is being founded.
-func (in *Instance) followProposedLocked(c *Cluster) {
+func (in *Instance) followProposedLocked(c *report.Cluster) {
 	if f := &in.following; f.ran {
 		in.Log.Warn("a new cluster replaces the one that has lost its quorum: giving up its locks")
 		in.predecessor = f.cluster.ID
@@ -148,7 +146,7 @@ func (in *Instance) followProposedLocked(c *Cluster) {
 
 // found proposes c to the other instances, and starts its first replica if all accept. ctx ends if this instance gives
 // c up.
-func (in *Instance) found(ctx context.Context, c *Cluster, others []*Report, clockOffset time.Duration) {
+func (in *Instance) found(ctx context.Context, c *report.Cluster, others []*report.Report, clockOffset time.Duration) {
 	proposing, cancel := in.Clock.WithTimeout(ctx, stuckFactor*in.unit())
 	defer cancel()
 	carryovers := make([]*backup.Carryover, 1+len(others))
@@ -159,7 +157,7 @@ func (in *Instance) found(ctx context.Context, c *Cluster, others []*Report, clo
 	})
 	for i, r := range others {
 		all.Go(func() error {
-			response, err := in.call(proposing, r.Address, Message{Proposal: &Proposal{Cluster: c, Instance: r.Instance, Revision: r.Revision, Grace: in.cfg.Grace}})
+			response, err := in.call(proposing, r.Address, report.Message{Proposal: &report.Proposal{Cluster: c, Instance: r.Instance, Revision: r.Revision, Grace: in.cfg.Grace}})
 			if carryovers[1+i] = response.Carryover; err == nil && response.Carryover == nil {
 				err = errors.New("it has not accepted")
 			}
@@ -179,8 +177,8 @@ func (in *Instance) found(ctx context.Context, c *Cluster, others []*Report, clo
 		in.Log.Info("not all instances have agreed to the new cluster: trying again", "err", err)
 		return
 	}
-	in.hostLocked(FounderID, in.dir.useEmpty, func(cfg *ReplicaConfig) {
-		cfg.Engine.Members = map[uint64]string{FounderID: in.address}
+	in.hostLocked(report.FounderID, in.dir.useEmpty, func(cfg *ReplicaConfig) {
+		cfg.Engine.Members = map[uint64]string{report.FounderID: in.address}
 		cfg.Restore = in.restorationLocked(carryovers)
 		cfg.Restore.ClockOffset = clockOffset
 	})
@@ -204,7 +202,7 @@ func (in *Instance) stopFoundingLocked() {
 
 // accept agrees to a proposal, unless something has changed since the founder's judgment. When it returns without an
 // error, the program's sessions have ended, and the hosted replica has stopped for good.
-func (in *Instance) accept(ctx context.Context, p *Proposal) (*backup.Carryover, error) {
+func (in *Instance) accept(ctx context.Context, p *report.Proposal) (*backup.Carryover, error) {
 	in.mu.Lock()
 	refusal := in.obstacleLocked()
 	if refusal == "" && (p.Cluster == nil || p.Instance != in.id || p.Revision != in.revision) {
@@ -212,7 +210,7 @@ func (in *Instance) accept(ctx context.Context, p *Proposal) (*backup.Carryover,
 	}
 	if refusal == "" {
 		in.followProposedLocked(p.Cluster)
-		in.logJoining(p.Cluster.Voters()[FounderID])
+		in.logJoining(p.Cluster.Voters()[report.FounderID])
 	}
 	in.mu.Unlock()
 	if refusal != "" {

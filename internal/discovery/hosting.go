@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/cluster/members"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -32,7 +33,7 @@ var errAbandoned = errors.New("quorumlock: the cluster was given up")
 
 // A Replica is the node that runs a hosted replica.
 type Replica interface {
-	RaftState() RaftState
+	RaftState() report.RaftState
 	// Status leaves out the warnings about health and CPU starvation, which the instance's own node adds.
 	Status() (locktype.Status, health.Report)
 	// Voters returns the health of each voter.
@@ -73,7 +74,7 @@ type ReplicaConfig struct {
 // A hosted is the replica that an instance hosts, from its invitation until its directory is free again.
 type hosted struct {
 	id      uint64
-	cluster *Cluster // as it was at the invitation
+	cluster *report.Cluster // as it was at the invitation
 
 	ctx       context.Context // ends when the replica must stop
 	stop      context.CancelCauseFunc
@@ -85,7 +86,7 @@ type hosted struct {
 
 	// Instance.mu guards the fields below.
 	replica   Replica // nil while it starts, and then constant
-	state     ReplicaState
+	state     report.ReplicaState
 	stateAt   time.Duration  // uptime
 	manifest  string         // see replicaRecord; "" unless the replica runs
 	reopening *replicaRecord // of the former process, until the replica has opened or failed to
@@ -113,11 +114,11 @@ func (in *Instance) Hosted() Replica {
 }
 
 // replicaStateLocked describes the replica that this instance hosts in the cluster that it follows, or returns nil.
-func (in *Instance) replicaStateLocked() *ReplicaState {
+func (in *Instance) replicaStateLocked() *report.ReplicaState {
 	h := in.hosted
 	switch {
 	case in.founding:
-		return &ReplicaState{ID: FounderID}
+		return &report.ReplicaState{ID: report.FounderID}
 	case h == nil || !h.cluster.Is(in.following.cluster):
 		return nil
 	}
@@ -133,7 +134,7 @@ func (in *Instance) isAvailableLocked() bool {
 }
 
 // acceptInvitation starts the replica that the leader, whose report is from, has added for this instance.
-func (in *Instance) acceptInvitation(inv *Invitation, from *Report) error {
+func (in *Instance) acceptInvitation(inv *report.Invitation, from *report.Report) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	switch c := in.following.cluster; {
@@ -152,7 +153,7 @@ func (in *Instance) acceptInvitation(inv *Invitation, from *Report) error {
 // hostLocked starts a replica of the cluster that the instance follows. configure says how it enters that cluster.
 func (in *Instance) hostLocked(id uint64, useDir useFunc, configure func(*ReplicaConfig)) {
 	c := in.following.cluster
-	h := &hosted{id: id, cluster: c, retire: make(chan struct{}, 1), done: make(chan struct{}), state: ReplicaState{ID: id}}
+	h := &hosted{id: id, cluster: c, retire: make(chan struct{}, 1), done: make(chan struct{}), state: report.ReplicaState{ID: id}}
 	h.ctx, h.stop = context.WithCancelCause(in.following.ctx)
 	h.links, h.stopLinks = context.WithCancel(h.ctx)
 	// The instance may serve again once it has given this replica up, so the replica is checked last.
@@ -228,7 +229,7 @@ func (in *Instance) watch(h *hosted, r Replica) error {
 	draining, cancel := context.WithCancel(h.ctx)
 	defer cancel()
 	drain.Go(func() { in.drainOnRequest(draining, h, r) })
-	var led *Summary
+	var led *report.Summary
 	var summaryAt, checkedAt time.Duration // their limits allow for timer jitter
 	for {
 		steadyFor, changed := in.steadyFor(r) // before RaftState, so that no change is missed
@@ -240,7 +241,7 @@ func (in *Instance) watch(h *hosted, r Replica) error {
 			led = nil
 		} else if led == nil || state.Ready && led.LowestToken().IsZero() || in.Uptime()-summaryAt >= in.unit()*7/16 {
 			status, _ := r.Status()
-			led, summaryAt = Summarize(status), in.Uptime()
+			led, summaryAt = report.Summarize(status), in.Uptime()
 		}
 		in.updateState(h, state, led)
 		interval := in.unit() / 8
@@ -272,7 +273,7 @@ func (in *Instance) steadyFor(r Replica) (d time.Duration, changed <-chan struct
 	return r.Roster().Steady()
 }
 
-func (in *Instance) updateState(h *hosted, state RaftState, led *Summary) {
+func (in *Instance) updateState(h *hosted, state report.RaftState, led *report.Summary) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	before := h.state.RaftState
@@ -287,11 +288,11 @@ func (in *Instance) updateState(h *hosted, state RaftState, led *Summary) {
 	if before.Ready != state.Ready || before.Quorum != state.Quorum || before.Leader != state.Leader || !maps.Equal(before.Voters, state.Voters) {
 		in.membersChangedLocked()
 	}
-	in.learnLocked(&Report{Address: in.address, Cluster: in.following.cluster, Replica: in.replicaStateLocked()}, true /* listsUs */)
+	in.learnLocked(&report.Report{Address: in.address, Cluster: in.following.cluster, Replica: in.replicaStateLocked()}, true /* listsUs */)
 }
 
 // hostedLocked returns the given replica of c if this instance hosts it, and otherwise nil. c may be nil.
-func (in *Instance) hostedLocked(c *Cluster, id uint64) *hosted {
+func (in *Instance) hostedLocked(c *report.Cluster, id uint64) *hosted {
 	if h := in.hosted; h != nil && h.replica != nil && c != nil && h.cluster.ID == c.ID && h.id == id {
 		return h
 	}
@@ -300,7 +301,7 @@ func (in *Instance) hostedLocked(c *Cluster, id uint64) *hosted {
 
 // promote makes the given replica of c a voter. Only the replica itself can do that, since it alone knows that it has
 // caught up.
-func (in *Instance) promote(c *Cluster, id uint64) error {
+func (in *Instance) promote(c *report.Cluster, id uint64) error {
 	in.mu.Lock()
 	h := in.hostedLocked(c, id)
 	in.mu.Unlock()
@@ -311,7 +312,7 @@ func (in *Instance) promote(c *Cluster, id uint64) error {
 }
 
 // retire makes the given replica of c hand over its duties, if this instance hosts it.
-func (in *Instance) retire(c *Cluster, id uint64) {
+func (in *Instance) retire(c *report.Cluster, id uint64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if h := in.hostedLocked(c, id); h != nil {

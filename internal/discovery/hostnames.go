@@ -2,12 +2,11 @@ package discovery
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
 
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 )
 
 // maxNamedReplicas leaves room for former members, which the history of member changes still shows.
@@ -16,27 +15,14 @@ const maxNamedReplicas = 128
 // hostnames holds the names under which operators see the instances. No decision depends on them.
 type hostnames struct {
 	mu        sync.Mutex // acquired last; writers also hold Instance.mu, so either is enough to read
-	byAddress map[string]Label
-	cluster   *Cluster // the one that the instance follows, or else has last heard of
+	byAddress map[string]report.Label
+	cluster   *report.Cluster // the one that the instance follows, or else has last heard of
 	byReplica map[uint64]namedAddress
 }
 
 type namedAddress struct {
-	Label
+	report.Label
 	address string
-}
-
-// Clean bounds the size of a label from another process.
-func (l Label) Clean() Label {
-	return Label{l.Host[:min(len(l.Host), 255)], l.Key[:min(len(l.Key), 32)]}
-}
-
-// At names the instance in a message. It includes the address, since the instances on one machine share a hostname.
-func (l Label) At(address string) string {
-	if l.Host == "" {
-		return peer.Printable(address)
-	}
-	return peer.Printable(fmt.Sprintf("%s (%s)", l.Clean().Host, address))
 }
 
 // nameOf names the instance at address in a message. The caller may hold any lock.
@@ -55,7 +41,7 @@ func (in *Instance) NameOfReplica(id uint64) string {
 }
 
 // learnNamesLocked takes in the names in a report, which may be the instance's own.
-func (in *Instance) learnNamesLocked(r *Report) {
+func (in *Instance) learnNamesLocked(r *report.Report) {
 	n := &in.names
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -96,7 +82,7 @@ func (in *Instance) refreshNamesLocked() {
 	in.names.mu.Lock()
 	defer in.names.mu.Unlock()
 	members := in.sightings.addresses()
-	maps.DeleteFunc(in.names.byAddress, func(address string, _ Label) bool {
+	maps.DeleteFunc(in.names.byAddress, func(address string, _ report.Label) bool {
 		return address != in.address && in.contacts[address] == nil && !in.list.has(address) && !slices.Contains(members, address)
 	})
 }

@@ -5,17 +5,19 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 )
 
 func TestNamesAreBounded(t *testing.T) {
 	in := new(Instance)
-	in.names.byAddress, in.list.addresses = make(map[string]Label), addrs(1)
+	in.names.byAddress, in.list.addresses = make(map[string]report.Label), addrs(1)
 	const last = 2 * maxNamedReplicas
 	for id := uint64(2); id <= last; id++ {
-		in.learnNamesLocked(&Report{
+		in.learnNamesLocked(&report.Report{
 			Address: addr(3), // with no label, as from release 6691710f
-			Cluster: &Cluster{Members: []Member{{ID: 1, Address: addr(1)}, {ID: id, Address: addr(2)}}},
-			Labels:  map[uint64]Label{1: {Host: "a\nb"}, id: {Host: strings.Repeat("x", 1000)}},
+			Cluster: &report.Cluster{Members: []report.Member{{ID: 1, Address: addr(1)}, {ID: id, Address: addr(2)}}},
+			Labels:  map[uint64]report.Label{1: {Host: "a\nb"}, id: {Host: strings.Repeat("x", 1000)}},
 		})
 	}
 	require.Len(t, in.names.byReplica, maxNamedReplicas)
@@ -24,5 +26,5 @@ func TestNamesAreBounded(t *testing.T) {
 	require.Len(t, in.names.byReplica[last].Host, 255)
 	require.Equal(t, addr(3), in.nameOf(addr(3)))
 	in.refreshNamesLocked()
-	require.Equal(t, map[string]Label{addr(1): {Host: "a\nb"}}, in.names.byAddress)
+	require.Equal(t, map[string]report.Label{addr(1): {Host: "a\nb"}}, in.names.byAddress)
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
@@ -77,7 +78,7 @@ type Instance struct {
 	ownIP       netip.Addr    // see watchOwnIP
 	listing     *listing      // nil without StaysListed, and while the list lacks the address
 	hasLostIP   bool          // the machine no longer has ownIP
-	label       Label
+	label       report.Label
 	list        list
 	contacts    map[string]*contact // the other instances, by address
 	turn        int                 // position in the list of the next address to try in a search
@@ -121,7 +122,7 @@ func New(cfg Config) (*Instance, error) {
 	}
 	in.list.rooted, in.clocks.compared = make(map[string]bool), make(chan struct{})
 	hostname, _ := os.Hostname() // without one, the address names the instance
-	in.label.Host, in.names.byAddress = cmp.Or(cfg.Engine.Host, hostname), make(map[string]Label)
+	in.label.Host, in.names.byAddress = cmp.Or(cfg.Engine.Host, hostname), make(map[string]report.Label)
 	in.tableTimeout.MaxFactor = 4 // a page has other reads to make
 	in.list.maxAge = in.Discovery.AnswerAge
 	in.cfg.Engine.Schedule = &in.schedule

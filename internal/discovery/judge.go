@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
 // judge says why no cluster may be founded, or "" if one may. reports has one report for each listed address, the
 // founder's first. stuck is how long a quorum of voters that all answer gets to elect a leader.
-func judge(reports []*Report, stuck time.Duration) string {
+func judge(reports []*report.Report, stuck time.Duration) string {
 	own := reports[0]
 	for _, r := range reports {
 		switch {
@@ -33,7 +34,7 @@ func judge(reports []*Report, stuck time.Duration) string {
 			voters = r.Cluster.Voters()
 		}
 		for id := range voters {
-			if slices.ContainsFunc(reports, func(host *Report) bool { return host.Hosts(r.Cluster, id) }) {
+			if slices.ContainsFunc(reports, func(host *report.Report) bool { return host.Hosts(r.Cluster, id) }) {
 				answering++
 			}
 		}

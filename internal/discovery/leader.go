@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/locktype"
@@ -88,7 +89,7 @@ func (l *leadership) round() time.Duration {
 }
 
 // announceRoles puts r into this instance's reports, and sends one to the members if r is news.
-func (l *leadership) announceRoles(r *Roles) {
+func (l *leadership) announceRoles(r *report.Roles) {
 	in := l.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -105,17 +106,17 @@ func (l *leadership) announceMembers(ctx context.Context) ([]raft.Membership, er
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{ID: l.hosted.cluster.ID, Start: l.hosted.cluster.Start}
+	c := &report.Cluster{ID: l.hosted.cluster.ID, Start: l.hosted.cluster.Start}
 	for _, m := range memberships {
 		c.Version += m.ConfigChangeID
 		for _, x := range m.Members {
 			if !c.HasMember(x.ID) {
 				voting := !slices.ContainsFunc(memberships, func(other raft.Membership) bool { return !other.IsVoter(x.ID) })
-				c.Members = append(c.Members, Member{ID: x.ID, Address: x.Address, Voting: voting})
+				c.Members = append(c.Members, report.Member{ID: x.ID, Address: x.Address, Voting: voting})
 			}
 		}
 	}
-	slices.SortFunc(c.Members, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(c.Members, func(a, b report.Member) int { return cmp.Compare(a.ID, b.ID) })
 	in := l.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -124,7 +125,7 @@ func (l *leadership) announceMembers(ctx context.Context) ([]raft.Membership, er
 		return nil, errAbandoned
 	}
 	for i, m := range c.Members { // gossip may not have brought the address of a new member yet
-		if j := slices.IndexFunc(known.Members, func(other Member) bool { return other.ID == m.ID }); m.Address == "" && j >= 0 {
+		if j := slices.IndexFunc(known.Members, func(other report.Member) bool { return other.ID == m.ID }); m.Address == "" && j >= 0 {
 			c.Members[i].Address = known.Members[j].Address
 		}
 	}
@@ -168,7 +169,7 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 	listsDiffer := false
 	for _, address := range in.list.addresses {
 		switch r, contact := in.reportFromLocked(address), in.contacts[address]; {
-		case slices.ContainsFunc(c.Members, func(m Member) bool { return m.Address == address }):
+		case slices.ContainsFunc(c.Members, func(m report.Member) bool { return m.Address == address }):
 		case r == nil:
 			s.unasked = s.unasked || contact == nil || contact.err == nil
 		case r.Available && r.Level >= level && r.Groups == in.cfg.Engine.Groups && (r.Follows(c) || r.Cluster == nil && r.List == own.List && isFollowable):
@@ -193,7 +194,7 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 // hasUnlistedCandidateLocked reports whether an available instance lists this one, but no answer has named it yet. Behind
 // a cache, even an answer that was requested after its report can lack it.
 func (in *Instance) hasUnlistedCandidateLocked() bool {
-	return in.findReportLocked(func(r *Report) bool {
+	return in.findReportLocked(func(r *report.Report) bool {
 		isUnlisted := in.contacts[r.Address].listsUs && !in.list.wasNamed(r.Address)
 		return isUnlisted && r.Available && (r.Cluster == nil || r.Follows(in.following.cluster))
 	}) != nil
@@ -213,7 +214,7 @@ func (in *Instance) describeInstanceLocked(address string) instanceInfo {
 }
 
 // uptimeOfLocked returns the present uptime of the instance that sent r, its latest report.
-func (in *Instance) uptimeOfLocked(r *Report) time.Duration {
+func (in *Instance) uptimeOfLocked(r *report.Report) time.Duration {
 	if c := in.contacts[r.Address]; c != nil {
 		return r.Uptime + in.Uptime() - c.heardAt
 	}
@@ -222,7 +223,7 @@ func (in *Instance) uptimeOfLocked(r *Report) time.Duration {
 
 // describeLocked assesses a member from its instance's report and, for a voter, from its Raft messages. A new leader
 // may not have heard from a healthy member yet, so silence counts only from the start of the leadership.
-func (l *leadership) describeLocked(m Member, health []locktype.ReplicaHealth) instanceInfo {
+func (l *leadership) describeLocked(m report.Member, health []locktype.ReplicaHealth) instanceInfo {
 	in := l.in
 	info := in.describeInstanceLocked(m.Address)
 	info.id, info.voting, info.caughtUp = m.ID, m.Voting, m.Voting
@@ -267,7 +268,7 @@ func (l *leadership) take(ctx context.Context, s step) error {
 	case stepInvite:
 		return l.invite(ctx, s.address)
 	case stepPromote:
-		_, err := in.call(ctx, s.address, Message{Promote: s.id})
+		_, err := in.call(ctx, s.address, report.Message{Promote: s.id})
 		l.promotedAt[s.id] = cmp.Or(l.promotedAt[s.id], in.Uptime())
 		return err
 	case stepRetire:
@@ -276,7 +277,7 @@ func (l *leadership) take(ctx context.Context, s step) error {
 			in.retire(l.hosted.cluster, s.id)
 			return nil
 		}
-		_, err := in.call(ctx, s.address, Message{Retire: s.id})
+		_, err := in.call(ctx, s.address, report.Message{Retire: s.id})
 		return err
 	}
 	in.mu.Lock()
@@ -288,13 +289,13 @@ func (l *leadership) take(ctx context.Context, s step) error {
 // invite adds a member for the instance at address, and asks that instance to host it. If it does not, the next plan
 // removes the member.
 func (l *leadership) invite(ctx context.Context, address string) error {
-	switch response, err := l.in.call(ctx, address, Message{}); { // its last report may be seconds old
+	switch response, err := l.in.call(ctx, address, report.Message{}); { // its last report may be seconds old
 	case err != nil:
 		return err
 	case !response.Report.Available || !response.Report.Follows(l.hosted.cluster):
 		return errors.New("it is no longer available")
 	}
-	inv := new(Invitation)
+	inv := new(report.Invitation)
 	_, _ = rand.Read(inv.DiskID[:]) // it never fails
 	var err error
 	if inv.Replica, err = l.replica.Roster().AddUnderNewID(ctx, address, inv.DiskID); err != nil {
@@ -303,6 +304,6 @@ func (l *leadership) invite(ctx context.Context, address string) error {
 	if _, err := l.announceMembers(ctx); err != nil {
 		return err
 	}
-	_, err = l.in.call(ctx, address, Message{Invitation: inv})
+	_, err = l.in.call(ctx, address, report.Message{Invitation: inv})
 	return err
 }

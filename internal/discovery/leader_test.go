@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
@@ -47,14 +48,14 @@ func TestLastVoterStopsOnlyByACurrentList(t *testing.T) {
 		require.Equal(t, stop, plan(true), "Discover may hang")
 		in.answer(1)
 		require.Equal(t, stop, plan(false))
-		in.hear(&Report{Address: addr(2), Groups: 1, Cluster: c, Available: true})
+		in.hear(&report.Report{Address: addr(2), Groups: 1, Cluster: c, Available: true})
 		require.Empty(t, plan(false), "an unlisted instance has reported")
 		in.answer(1)
 		require.Empty(t, plan(false), "the answer may be from a cache")
 		require.Equal(t, stop, plan(true), "the list may never name it")
 		in.answer(1, 2)
 		require.Equal(t, []step{{kind: stepInvite, address: addr(2)}}, plan(false))
-		in.hear(&Report{Address: addr(2), Groups: 1, List: "earlier", Available: true})
+		in.hear(&report.Report{Address: addr(2), Groups: 1, List: "earlier", Available: true})
 		require.Empty(t, plan(false), "a new instance has another list")
 		require.Equal(t, stop, plan(true), "the lists may never agree")
 	})

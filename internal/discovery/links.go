@@ -9,6 +9,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/link"
 )
 
@@ -79,7 +80,7 @@ func (d *linkDialer) dial(ctx context.Context) (link.Stream, error) {
 	for {
 		changed := in.Changed.Wait()
 		in.mu.Lock()
-		f, request, target := in.following, LinkRequest{Address: in.address}, ""
+		f, request, target := in.following, report.LinkRequest{Address: in.address}, ""
 		if voters := f.cluster.Voters(); f.ran && len(voters) > 0 {
 			request.Cluster, target = f.cluster.ID, d.nextLocked(slices.Collect(maps.Values(voters)))
 			d.refreshLocked() // after the choice, since a voter that was just asked counts as silent
@@ -105,11 +106,11 @@ func (in *Instance) DialHosted(ctx context.Context) (link.Stream, error) {
 	if f.cluster == nil {
 		return nil, errAbandoned
 	}
-	return in.openLink(ctx, f.ctx, address, &LinkRequest{Address: address, Cluster: f.cluster.ID})
+	return in.openLink(ctx, f.ctx, address, &report.LinkRequest{Address: address, Cluster: f.cluster.ID})
 }
 
 // openLink opens a link to the replica at address, which lasts at most until lifetime ends.
-func (in *Instance) openLink(ctx, lifetime context.Context, address string, request *LinkRequest) (link.Stream, error) {
+func (in *Instance) openLink(ctx, lifetime context.Context, address string, request *report.LinkRequest) (link.Stream, error) {
 	if address == request.Address {
 		clientEnd, serverEnd := link.Pipe()
 		if !in.Go(func() { in.serveLink(request, serverEnd) }) {
@@ -121,7 +122,7 @@ func (in *Instance) openLink(ctx, lifetime context.Context, address string, requ
 	if err != nil {
 		return nil, err
 	}
-	if err := Send(s, Message{Link: request}); err != nil {
+	if err := report.Send(s, report.Message{Link: request}); err != nil {
 		s.Close()
 		return nil, err
 	}
@@ -140,7 +141,7 @@ func (l boundLink) Close() {
 }
 
 // serveLink connects a client's link to the hosted replica, or closes it if there is none in the requested cluster.
-func (in *Instance) serveLink(request *LinkRequest, s link.Stream) {
+func (in *Instance) serveLink(request *report.LinkRequest, s link.Stream) {
 	defer s.Close()
 	in.mu.Lock()
 	h, r := in.hosted, Replica(nil)

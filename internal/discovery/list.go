@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -41,8 +42,8 @@ type list struct {
 
 	maxAge   time.Duration // see answerAge
 	history  answerHistory
-	shared   *SharedAnswer // has the same addresses, or is nil
-	sharedBy string        // the lowest address that is known to share such an answer, or ""
+	shared   *report.SharedAnswer // has the same addresses, or is nil
+	sharedBy string               // the lowest address that is known to share such an answer, or ""
 }
 
 // answerAge returns how long a founding must suspect an answer of being out of date.

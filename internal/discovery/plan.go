@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/members"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 )
 
@@ -178,8 +179,8 @@ func (s situation) retirement(unwanted instanceInfos) []step {
 }
 
 // roles returns what the leader announces of its plan.
-func (s situation) roles() *Roles {
-	r := &Roles{Newcomers: s.members.filter(instanceInfo.isNewcomer).ids()}
+func (s situation) roles() *report.Roles {
+	r := &report.Roles{Newcomers: s.members.filter(instanceInfo.isNewcomer).ids()}
 	if (s.overdue || !s.isUnsettled()) && !s.wantedVoters().has(func(m instanceInfo) bool { return !m.voting }) {
 		r.NonVoters = s.staying().filter(func(m instanceInfo) bool { return m.caughtUp && !m.voting }).ids()
 	}

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 )
 
@@ -53,11 +54,11 @@ func (o owner) port() string {
 
 // A replicaRecord describes a hosted replica at a moment when it ran. It is immutable.
 type replicaRecord struct {
-	ID       uint64   `json:"id"`
-	Cluster  *Cluster `json:"cluster"`
-	Manifest string   `json:"manifest"`           // see fileVersion
-	List     string   `json:"list"`               // digest of the instance's list
-	Attempts int      `json:"attempts,omitempty"` // resumptions since the replica last worked
+	ID       uint64          `json:"id"`
+	Cluster  *report.Cluster `json:"cluster"`
+	Manifest string          `json:"manifest"`           // see fileVersion
+	List     string          `json:"list"`               // digest of the instance's list
+	Attempts int             `json:"attempts,omitempty"` // resumptions since the replica last worked
 
 	RanFor  time.Duration `json:"ran_for,omitempty"` // the time since the last of those resumptions
 	Opening string        `json:"opening,omitempty"` // the value of flag while the replica opens, which changes its Manifest

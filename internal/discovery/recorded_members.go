@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 )
 
 // A restarted process must know the members that the former process knew. Otherwise a cached list that lacks them lets it
@@ -20,10 +22,10 @@ type knownMembers struct {
 }
 
 type knownMember struct {
-	Cluster Cluster       `json:"cluster"` // without its members
-	ID      uint64        `json:"id"`
-	Address string        `json:"address"`
-	Age     time.Duration `json:"age"` // a lower bound on the time since the member's process started
+	Cluster report.Cluster `json:"cluster"` // without its members
+	ID      uint64         `json:"id"`
+	Address string         `json:"address"`
+	Age     time.Duration  `json:"age"` // a lower bound on the time since the member's process started
 
 	MayFound bool `json:"may_found,omitempty"` // see sighting
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -41,7 +42,7 @@ func TestRestartKeepsTheKnownMembers(t *testing.T) {
 		},
 		"after a promise to an old member": func(a *restartable) {
 			time.Sleep(time.Hour)
-			a.hear(&Report{Instance: "restarted", Address: addr(3), Groups: 1, Resuming: true})
+			a.hear(&report.Report{Instance: "restarted", Address: addr(3), Groups: 1, Resuming: true})
 			a.record().restart(gap)
 		},
 	} {
@@ -69,7 +70,7 @@ func TestResumptionBesideAnUnlistedMember(t *testing.T) {
 		runInBubble(t, fmt.Sprintf("%+v", tt), func(t *testing.T, f *fixture) {
 			a := &restartable{f: f, dir: t.TempDir(), boot: "boot", leader: leaderReport(clusterOf(1, 1, 1, 3), 3), witness: f.open(2)}
 			a.leader.CannotFound = tt.memberHasJoin
-			a.leader.Sightings = map[uint64]Sighting{3: {}}
+			a.leader.Sightings = map[uint64]report.Sighting{3: {}}
 			a.start().follow(a.leader)
 			a.invite(1, a.leader)
 			a.record().restart(time.Second)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 )
 
 // This file resumes the replica of a former process. Its safety rests on each condition here: see
@@ -54,7 +55,7 @@ func (in *Instance) resumeTargetsLocked() (targets []string) {
 
 // awaitsProofLocked takes in a report while the instance is resuming, and reports whether it must not adopt the sender's
 // cluster yet. That would discard a replica which the sender may not have missed yet.
-func (in *Instance) awaitsProofLocked(r *Report) bool {
+func (in *Instance) awaitsProofLocked(r *report.Report) bool {
 	p := in.resuming
 	if p == nil {
 		return false
@@ -106,7 +107,9 @@ func (in *Instance) resumeObstacleLocked() string {
 	case !in.MayServe(): // it would write a record without the replica
 		return "the process has just started, or was paused"
 	}
-	isSuccessor := func(r *Report) bool { return !r.Follows(p.Cluster) && in.showsRivalLocked(r) && isListed(r, &in.list) }
+	isSuccessor := func(r *report.Report) bool {
+		return !r.Follows(p.Cluster) && in.showsRivalLocked(r) && isListed(r, &in.list)
+	}
 	if r := in.findReportLocked(isSuccessor); r != nil { // a wrong list may have led to a founding without the witness
 		return "another cluster is running at " + r.Name()
 	}
@@ -155,7 +158,7 @@ func (in *Instance) giveUpResumingLocked(why string) {
 // needed its acceptance.
 func (in *Instance) hasWitnessLocked(p *resumption) bool {
 	gap := in.gap(p.replicaRecord)
-	return in.findReportLocked(func(r *Report) bool {
+	return in.findReportLocked(func(r *report.Report) bool {
 		given := in.contacts[r.Address].promise
 		return given != nil && in.list.has(r.Address) && r.Follows(p.Cluster) && given.Following-given.Following/8 > gap // an eighth for drift
 	}) != nil
@@ -199,7 +202,7 @@ func (all promises) obstacle(l *list, nameOf func(address string) string) string
 }
 
 // exchangePromisesLocked records the promise in m, and makes one if its sender is resuming.
-func (in *Instance) exchangePromisesLocked(c *contact, m *Message) {
+func (in *Instance) exchangePromisesLocked(c *contact, m *report.Message) {
 	if c.promise = nil; m.Promise != nil && m.Promise.Instance == in.id {
 		c.promise = m.Promise
 	}
@@ -210,11 +213,11 @@ func (in *Instance) exchangePromisesLocked(c *contact, m *Message) {
 }
 
 // promiseLocked returns the promise for a message to c, or nil if that is not resuming.
-func (in *Instance) promiseLocked(c *contact) *Promise {
+func (in *Instance) promiseLocked(c *contact) *report.Promise {
 	if !c.report.Resuming || !in.MayServe() && in.following.cluster != nil { // a pause may not be noticed yet
 		return nil
 	}
-	return &Promise{
+	return &report.Promise{
 		Instance: c.promisedTo, Following: in.Uptime() - max(in.following.since, in.absentAt),
 		ListIsComplete: in.listProblemLocked() == "" && in.omissionLocked(in.possibleFoundersLocked()) == "" && !in.wantsRestoreLocked(),
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -20,7 +21,7 @@ type restartable struct {
 	*testInstance
 	f         *fixture
 	dir, boot string
-	leader    *Report
+	leader    *report.Report
 	replica   *fakeReplica
 	witness   *testInstance
 	log       testenv.Lines
@@ -188,7 +189,7 @@ func TestRulesOfPromises(t *testing.T) {
 	runInBubble(t, "promise_is_to_process", func(t *testing.T, f *fixture) {
 		a := newRestartable(f).restart(time.Minute)
 		a.ask(2)
-		late := a.witness.withReport(Message{}, addr(1))
+		late := a.witness.withReport(report.Message{}, addr(1))
 		require.NotNil(t, late.Promise)
 		a.restart(0).answer(1, 2)
 		a.observe(&late)
@@ -235,7 +236,7 @@ func TestRulesOfAWitness(t *testing.T) {
 		a := newRestartable(f).restart(time.Minute)
 		a.answer(1, 3)
 		for _, isResuming := range []bool{true, false} { // it then joins anew
-			a.observe(&Message{Report: a.leader, ListsYou: true, Promise: &Promise{Instance: a.id, Following: time.Second}})
+			a.observe(&report.Message{Report: a.leader, ListsYou: true, Promise: &report.Promise{Instance: a.id, Following: time.Second}})
 			time.Sleep(settleFactor * time.Second)
 			require.Equal(t, isResuming, a.report().Resuming)
 			require.Empty(t, a.opened)

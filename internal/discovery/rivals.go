@@ -5,13 +5,14 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 )
 
 // This file weighs the evidence that the list is wrong. See docs/design/discovery.md, "When the list is wrong".
 
 // countMembers returns how many of the members of c match, and how many there are. c may be nil. Non-voters count, since
 // the address of an only voter proves little.
-func countMembers(c *Cluster, match func(address string) bool) (matching, all int) {
+func countMembers(c *report.Cluster, match func(address string) bool) (matching, all int) {
 	if c == nil {
 		return 0, 0
 	}
@@ -23,32 +24,32 @@ func countMembers(c *Cluster, match func(address string) bool) (matching, all in
 	return matching, len(c.Members)
 }
 
-func mostMembers(c *Cluster, match func(address string) bool) bool {
+func mostMembers(c *report.Cluster, match func(address string) bool) bool {
 	matching, all := countMembers(c, match)
 	return 2*matching > all
 }
 
 // isListed reports whether l names the cluster in r: all its members or, if the sender has the same list, most of them.
 // Fewer may be addresses that have passed to another deployment.
-func isListed(r *Report, l *list) bool {
+func isListed(r *report.Report, l *list) bool {
 	named, all := countMembers(r.Cluster, l.has)
 	return 2*named > all && (named == all || r.List == l.digest)
 }
 
 // mayFollow reports whether the cluster in r is of the deployment that l describes. A single address proves nothing
 // while a cache may explain that the lists differ.
-func mayFollow(r *Report, l *list, listsUs bool) bool {
+func mayFollow(r *report.Report, l *list, listsUs bool) bool {
 	return listsUs && l.has(r.Address) && isListed(r, l) && (r.List == l.digest || len(r.Cluster.Members) > 1 || l.settled(maxAnswerAge))
 }
 
 // mayMergeLocked reports whether the cluster in r and this instance's list each other.
-func (in *Instance) mayMergeLocked(r *Report) bool {
+func (in *Instance) mayMergeLocked(r *report.Report) bool {
 	c, isSingle := in.contacts[r.Address], len(in.following.cluster.Members) == 1
 	return c.listsUs && c.listsOurCluster && isListed(r, &in.list) && (!isSingle || mayFollow(r, &in.list, c.listsUs))
 }
 
 // mayBelongLocked reports whether the sender of r, its latest report, may be of this deployment.
-func (in *Instance) mayBelongLocked(r *Report) bool {
+func (in *Instance) mayBelongLocked(r *report.Report) bool {
 	l := &in.list
 	namedAt, wasNamed := l.lastNamed[r.Address]
 	switch {
@@ -66,7 +67,7 @@ func (in *Instance) mayBelongLocked(r *Report) bool {
 
 // findReportLocked returns the current report of another instance that matches, or nil. Of several it returns the one
 // from the lowest address, so that messages are stable.
-func (in *Instance) findReportLocked(match func(*Report) bool) (found *Report) {
+func (in *Instance) findReportLocked(match func(*report.Report) bool) (found *report.Report) {
 	for address := range in.contacts {
 		if address == in.address || found != nil && address > found.Address {
 			continue
@@ -79,7 +80,7 @@ func (in *Instance) findReportLocked(match func(*Report) bool) (found *Report) {
 }
 
 // showsRivalLocked reports whether the sender of r is in contact with a running cluster other than this instance's.
-func (in *Instance) showsRivalLocked(r *Report) bool {
+func (in *Instance) showsRivalLocked(r *report.Report) bool {
 	inContact := r.Running() || r.Cluster != nil && r.Cluster.Version > 0 && r.Quiet < settleFactor*in.unit()
 	return inContact && !r.Follows(in.following.cluster)
 }
@@ -90,7 +91,7 @@ func (in *Instance) rivalLocked() string {
 	if f := &in.following; f.cluster == nil || f.ran {
 		return ""
 	}
-	if r := in.findReportLocked(func(r *Report) bool { // an earlier report may show the cluster that has ended since
+	if r := in.findReportLocked(func(r *report.Report) bool { // an earlier report may show the cluster that has ended since
 		return in.contacts[r.Address].heardAt > in.following.since && in.showsRivalLocked(r) && in.mayBelongLocked(r)
 	}); r != nil {
 		return r.Address
@@ -99,7 +100,7 @@ func (in *Instance) rivalLocked() string {
 }
 
 // yieldLocked gives up this instance's cluster if r, the latest report of another instance, shows that it must not run.
-func (in *Instance) yieldLocked(r *Report) {
+func (in *Instance) yieldLocked(r *report.Report) {
 	f := &in.following
 	switch {
 	case f.cluster == nil:
@@ -156,7 +157,7 @@ func (in *Instance) rivalWarningLocked() string {
 	if !in.following.ran || !in.hasLeaderLocked() {
 		return ""
 	}
-	r := in.findReportLocked(func(r *Report) bool {
+	r := in.findReportLocked(func(r *report.Report) bool {
 		return in.showsRivalLocked(r) && (in.list.has(r.Address) || in.contacts[r.Address].listsUs)
 	})
 	if r == nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
@@ -144,7 +145,7 @@ func (in *Instance) noteDialError(ctx context.Context, address string, err error
 }
 
 // noteMessage takes in a request or response from address.
-func (in *Instance) noteMessage(address string, m *Message) {
+func (in *Instance) noteMessage(address string, m *report.Message) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	ro, r, now := &in.rollout, m.Report, in.Uptime()

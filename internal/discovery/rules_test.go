@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 )
 
 // The subtests in this file are named after the rules of the founding model. Each fails if the code lacks its rule.
@@ -147,11 +149,11 @@ func TestRulesOfDepartures(t *testing.T) {
 	})
 	runInBubble(t, "order_is_of_voter", func(t *testing.T, f *fixture) {
 		a, voter := f.open(1), leaderReport(clusterOf(1, 1, 2), 2)
-		voter.Sightings = map[uint64]Sighting{2: {List: listOf(1, 1, 2, 3).digest}}
+		voter.Sightings = map[uint64]report.Sighting{2: {List: listOf(1, 1, 2, 3).digest}}
 		a.follow(voter) // by an answer without host 3, which may have named the voter's predecessor
 		a.settle(1, 3)
 		require.ErrorContains(t, a.offer(proposedBy(2, 3), a.report()), addr(2))
-		voter.Sightings = map[uint64]Sighting{2: {List: listOf(1, 1, 2).digest}}
+		voter.Sightings = map[uint64]report.Sighting{2: {List: listOf(1, 1, 2).digest}}
 		a.follow(voter)
 		a.settle(1, 3)
 		require.NoError(t, a.offer(proposedBy(2, 3), a.report()))
@@ -160,7 +162,7 @@ func TestRulesOfDepartures(t *testing.T) {
 		a := f.open(1)
 		a.follow(leaderReport(clusterOf(1, 1, 2), 2))
 		a.settle(1)
-		_, err := a.call(t.Context(), addr(2), Message{})
+		_, err := a.call(t.Context(), addr(2), report.Message{})
 		require.ErrorContains(t, err, "refused")
 		a.requireWaitsFor(2)
 	})
@@ -196,7 +198,7 @@ func TestRulesOfTheFounder(t *testing.T) {
 	runInBubble(t, "all_accept/one is slow", func(t *testing.T, f *fixture) {
 		a, resume := stalledFounding(t, f)
 		resume()
-		require.Equal(t, map[uint64]string{FounderID: addr(1)}, a.requireReplica().cfg.Engine.Members)
+		require.Equal(t, map[uint64]string{report.FounderID: addr(1)}, a.requireReplica().cfg.Engine.Members)
 	})
 	for name, fail := range map[string]func(*testInstance){
 		"one refuses":   func(in *testInstance) { in.answer(1, 2, 3, 4) },
@@ -233,24 +235,24 @@ func TestRulesOfTheFounder(t *testing.T) {
 func TestRulesOfAcceptance(t *testing.T) {
 	leader := leaderReport(clusterOf(1, 1, 1, 2, 3), 2)
 	// Each case changes the instance, and returns its report from before.
-	after := func(change func(*testInstance)) func(*testInstance) *Report {
-		return func(in *testInstance) *Report {
+	after := func(change func(*testInstance)) func(*testInstance) *report.Report {
+		return func(in *testInstance) *report.Report {
 			defer change(in)
 			return in.report()
 		}
 	}
-	for name, outdate := range map[string]func(*testInstance) *Report{
+	for name, outdate := range map[string]func(*testInstance) *report.Report{
 		"list":           after(func(in *testInstance) { in.answer(1, 2, 3, 4) }),
 		"cluster":        after(func(in *testInstance) { require.NoError(in.t, in.offer(proposedBy(2, 3), in.report())) }),
 		"members":        after(func(in *testInstance) { in.hear(voterReport(clusterOf(1, 2, 2, 3), 3)) }),
 		"quorum":         after(func(in *testInstance) { in.hear(leader) }),
 		"replica starts": after(func(in *testInstance) { in.invite(1, leader) }),
-		"replica stops": func(in *testInstance) *Report {
+		"replica stops": func(in *testInstance) *report.Report {
 			defer close(in.invite(1, leader).failed)
 			return in.report()
 		},
-		"process": func(in *testInstance) *Report {
-			return &Report{Instance: "its predecessor", Revision: in.report().Revision}
+		"process": func(in *testInstance) *report.Report {
+			return &report.Report{Instance: "its predecessor", Revision: in.report().Revision}
 		},
 	} {
 		runInBubble(t, "report_is_compared/"+name, func(t *testing.T, f *fixture) {

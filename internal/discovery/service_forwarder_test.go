@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
@@ -28,7 +29,7 @@ func (r scriptedReplica) Call(ctx context.Context, call json.RawMessage, out io.
 }
 
 // forwarderTo returns the forwarder of an instance that follows the voters 1 to 3. Those host replicas of hostedCluster.
-func (f *fixture) forwarderTo(hostedCluster *Cluster, serve func(context.Context, *testInstance) error) *ServiceForwarder {
+func (f *fixture) forwarderTo(hostedCluster *report.Cluster, serve func(context.Context, *testInstance) error) *ServiceForwarder {
 	for n := 1; n <= 3; n++ {
 		voter := f.open(n)
 		voter.mu.Lock()

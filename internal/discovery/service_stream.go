@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
@@ -69,7 +70,7 @@ func (s *serviceStream) readResponses(ctx context.Context) error {
 	defer s.Close()
 	defer context.AfterFunc(ctx, s.Close)()
 	for {
-		f, err := Receive[serviceFrame](s.Stream, peer.MaxPayload) // a response grows with the number of lost holds
+		f, err := report.Receive[serviceFrame](s.Stream, peer.MaxPayload) // a response grows with the number of lost holds
 		if err != nil {
 			return err
 		}
@@ -125,7 +126,7 @@ func (f serviceFrame) result() (json.RawMessage, error) {
 }
 
 func sendOrClose(s *peer.Stream, f serviceFrame) {
-	if Send(s, f) != nil {
+	if report.Send(s, f) != nil {
 		s.Close()
 	}
 }
@@ -146,7 +147,7 @@ func (in *Instance) serveServiceStream(clusterID string, s *peer.Stream) {
 	context.AfterFunc(ctx, s.Close)
 	var cancels sync.Map // by ID
 	for {
-		f, err := Receive[serviceFrame](s, MaxMessageBytes)
+		f, err := report.Receive[serviceFrame](s, report.MaxMessageBytes)
 		if err != nil {
 			return
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
@@ -64,13 +65,13 @@ func (in *Instance) staysListedObstacleLocked(p *resumption) string {
 	if doubt := in.doubtStaysListedLocked(p); doubt != "" {
 		return doubt
 	}
-	wantsRestore := func(r *Report) bool { return r.WantsRestore && in.list.has(r.Address) }
+	wantsRestore := func(r *report.Report) bool { return r.WantsRestore && in.list.has(r.Address) }
 	if in.wantsRestoreLocked() || in.findReportLocked(wantsRestore) != nil { // all may have been restarted for that
 		return "an instance has Options.Restore"
 	}
 
 	// The rest matters only if the option was set by mistake.
-	knowsOtherCluster := func(r *Report) bool {
+	knowsOtherCluster := func(r *report.Report) bool {
 		followsOther := r.Cluster != nil && !r.Follows(p.Cluster)
 		resumesOther := r.Recorded != "" && r.Recorded != p.Cluster.ID
 		return in.list.has(r.Address) && (followsOther || resumesOther)

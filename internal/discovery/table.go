@@ -5,28 +5,15 @@ import (
 	"context"
 	"slices"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
 // A Table shows the instances to an operator.
 type Table struct {
-	Rows  []Row             // sorted by name
+	Rows  []report.Row      // sorted by name
 	Names map[uint64]string // by client number and by replica ID, including those of recent members
 	Self  string            // this instance's name
-}
-
-// A Row describes an address that is listed or a member's. It travels between releases, so its keys must not change.
-type Row struct {
-	Label
-	Name    string `json:"-"` // the host, host@address if that is shared, or the address if it is unknown
-	Address string `json:"address"`
-	Zone    string `json:"zone,omitempty"`
-	Level   byte   `json:"level,omitempty"`
-	Client  uint64 `json:"client,omitempty"`
-	Replica uint64 `json:"replica,omitempty"`
-	Voting  bool   `json:"voting,omitempty"`
-	Answers bool   `json:"answers,omitempty"`
-	Error   string `json:"error,omitempty"` // why it does not answer; empty if it was not asked
 }
 
 // Table returns the instances as the leader knows them, since only that hears from all. If no leader answers before ctx
@@ -61,13 +48,13 @@ func (in *Instance) Table(ctx context.Context) Table {
 		}
 	}
 	t.Self = name(in.label.Clean().Host, in.address)
-	slices.SortFunc(t.Rows, func(a, b Row) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(t.Rows, func(a, b report.Row) int { return cmp.Compare(a.Name, b.Name) })
 	return t
 }
 
 // leaderRows asks another instance that leads, or returns nil. It is no exchange, whose failure would count against the
 // leader.
-func (in *Instance) leaderRows(ctx context.Context) (rows []Row) {
+func (in *Instance) leaderRows(ctx context.Context) (rows []report.Row) {
 	in.mu.Lock()
 	leader, found := in.following.leader, in.hasLeaderLocked() && in.following.leader != in.address
 	in.mu.Unlock()
@@ -84,22 +71,22 @@ func (in *Instance) leaderRows(ctx context.Context) (rows []Row) {
 	}
 	defer s.Close()
 	defer context.AfterFunc(ctx, s.Close)()
-	_ = Send(s, Message{Table: true}) // after a failure here or below, there are no rows
-	response, _ := Receive[Message](s, MaxMessageBytes)
+	_ = report.Send(s, report.Message{Table: true}) // after a failure here or below, there are no rows
+	response, _ := report.Receive[report.Message](s, report.MaxMessageBytes)
 	return response.Rows
 }
 
 // knownRows describes the instances without asking any.
-func (in *Instance) knownRows() (rows []Row) {
+func (in *Instance) knownRows() (rows []report.Row) {
 	var clients map[string]uint64
 	if r := in.Hosted(); r != nil {
 		clients = r.ClientNumbers()
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	c, all := cmp.Or(in.following.cluster, in.names.cluster, new(Cluster)), map[string]Member{in.address: {}}
+	c, all := cmp.Or(in.following.cluster, in.names.cluster, new(report.Cluster)), map[string]report.Member{in.address: {}}
 	for _, address := range in.list.addresses {
-		all[address] = Member{}
+		all[address] = report.Member{}
 	}
 	for _, m := range c.Members {
 		all[m.Address] = m
@@ -108,7 +95,7 @@ func (in *Instance) knownRows() (rows []Row) {
 	for address, m := range all {
 		r := in.reportFromLocked(address)
 		l := in.names.byAddress[address]
-		row := Row{Label: l, Address: address, Client: clients[l.Key], Answers: r != nil}
+		row := report.Row{Label: l, Address: address, Client: clients[l.Key], Answers: r != nil}
 		if r == nil || r.Resuming || r.Hosts(c, m.ID) { // otherwise it has restarted without its replica
 			row.Replica, row.Voting = m.ID, m.Voting
 		}

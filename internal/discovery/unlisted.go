@@ -1,5 +1,7 @@
 package discovery
 
+import "github.com/quorumlock/quorumlock/internal/discovery/report"
+
 // askForLaterAnswer lets a new instance hear of a shared answer while a cached one lacks it. Nobody can call it yet, since
 // it takes the address to listen at from its list.
 func (in *Instance) askForLaterAnswer() {
@@ -16,7 +18,7 @@ func (in *Instance) askForLaterAnswer() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.startExchangeLocked(in.searchLocked())
-	if in.findReportLocked(func(r *Report) bool { return r.Quiet >= settleFactor*in.unit() }) != nil {
+	if in.findReportLocked(func(r *report.Report) bool { return r.Quiet >= settleFactor*in.unit() }) != nil {
 		for _, address := range in.list.addresses[:min(maxAsked, len(in.list.addresses))] { // the founder is among the first
 			in.startExchangeLocked(address)
 		}

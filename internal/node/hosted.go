@@ -8,6 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/cluster/members"
 	"github.com/quorumlock/quorumlock/internal/discovery"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
@@ -35,9 +36,9 @@ func openHosted(c Config, cfg discovery.ReplicaConfig, open Opener) (discovery.R
 	return &hostedReplica{r, n, cfg.Links, cfg.MayServe}, nil
 }
 
-func (h *hostedReplica) RaftState() discovery.RaftState {
+func (h *hostedReplica) RaftState() report.RaftState {
 	m := h.local.Manager
-	return discovery.RaftState{Ready: m.IsReady(), Quorum: m.AllGroupsInContact(), Leader: h.Leader(), Voters: maps.Clone(h.local.Engine(shard.FirstGroup).Members())}
+	return report.RaftState{Ready: m.IsReady(), Quorum: m.AllGroupsInContact(), Leader: h.Leader(), Voters: maps.Clone(h.local.Engine(shard.FirstGroup).Members())}
 }
 
 func (h *hostedReplica) Status() (locktype.Status, health.Report) { return h.node.roleStatus() }

@@ -56,8 +56,9 @@ var mayImport = map[string][]string{
 	"internal/lockservice":       role("internal/server/tenant", "internal/session", "internal/protocol", "internal/cluster/local", "internal/link"),
 	"internal/server":            role("internal/server/tenant", "internal/session/quota", "internal/protocol", "internal/protocol/mux", "internal/cluster/local", "internal/engine/memlog", "internal/link"),
 	"internal/fast":              role("internal/lockservice", "internal/server/tenant", "internal/client", "internal/server", "internal/session", "internal/protocol", "internal/protocol/mux", "internal/cluster/local", "internal/cluster/members", "internal/engine/memlog", "internal/engine/raft", "internal/link"),
-	"internal/discovery":         role("internal/cluster/backup", "internal/cluster/health", "internal/cluster/members", "internal/engine/...", "internal/link"),
-	"internal/node":              role("internal/discovery", "internal/lockservice", "internal/server/tenant", "internal/fast", "internal/client", "internal/server", "internal/session", "internal/session/quota", "internal/protocol", "internal/cluster/...", "internal/engine/...", "internal/holdctx", "internal/link"),
+	"internal/discovery/report":  role("internal/cluster/backup", "internal/engine/peer"),
+	"internal/discovery":         role("internal/discovery/...", "internal/cluster/backup", "internal/cluster/health", "internal/cluster/members", "internal/engine/...", "internal/link"),
+	"internal/node":              role("internal/discovery", "internal/discovery/report", "internal/lockservice", "internal/server/tenant", "internal/fast", "internal/client", "internal/server", "internal/session", "internal/session/quota", "internal/protocol", "internal/cluster/...", "internal/engine/...", "internal/holdctx", "internal/link"),
 	".":                          role("internal/node", "internal/cluster/backup", "internal/cluster/members", "internal/holdctx", "internal/session", "internal/session/quota", "internal/protocol", "internal/engine/...", "internal/boottime", "internal/link", "internal/typed"),
 
 	// Packages built on the public API.
@@ -89,6 +90,7 @@ var mayImport = map[string][]string{
 	"internal/testing/crew":        {"internal/testing/subprocess"},
 	"internal/testing/lab":         {"internal/link"},
 	"internal/testing/lockfsmtest": {"queue", "sessions", "fencing", "internal/state/lockfsm", "internal/state/wire"},
+	"internal/testing/reporttest":  {"internal/discovery/report", "internal/engine/peer"},
 	"internal/testing/testenv":     {"internal/engine/raft", "internal/testing/ports", "internal/testing/subprocess"},
 	"internal/testing/simlog":      {"internal/engine/raft", "internal/state/lockfsm", "internal/state/wire", "internal/testing/testenv"},
 	"internal/testing/probe":       {".", "sessions", "internal/..."},

@@ -1,4 +1,4 @@
-package discovery
+package report
 
 import (
 	"encoding/json"
@@ -10,9 +10,9 @@ const (
 	// MaxMessageBytes bounds a message without a carryover, and each frame of a forwarded call. The largest is the report
 	// of a leader, which has a few hundred bytes for each Raft group and replica.
 	MaxMessageBytes = 1 << 20
-	// maxClientFrameBytes bounds what a client sends over its link, as package remote does. The largest frame is an entry
+	// MaxClientFrameBytes bounds what a client sends over its link, as package remote does. The largest frame is an entry
 	// of limits.MaxClientEntry.
-	maxClientFrameBytes = 4 << 20
+	MaxClientFrameBytes = 4 << 20
 )
 
 func Send(s *peer.Stream, v any) error {
@@ -27,7 +27,7 @@ func Send(s *peer.Stream, v any) error {
 func ReceiveRequest(s *peer.Stream) (Message, error) {
 	request, err := Receive[Message](s, MaxMessageBytes)
 	if request.Link != nil {
-		s.SetReceiveLimit(maxClientFrameBytes)
+		s.SetReceiveLimit(MaxClientFrameBytes)
 	}
 	return request, err
 }

@@ -1,39 +1,9 @@
-package discovery
+package report
 
 import (
-	"encoding/json"
 	"slices"
 	"time"
-
-	"github.com/quorumlock/quorumlock/internal/cluster/backup"
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
-
-// This file defines the messages between instances. They travel as JSON between different releases, so their keys must
-// not change.
-
-// A Message is a request or its response. At most one of the fields of a request is set.
-type Message struct {
-	Report           *Report  `json:"report,omitempty"`             // describes the sender; absent from a request with Link, Call or Table
-	ListsYou         bool     `json:"lists_you,omitempty"`          // the sender's list names the receiver
-	ListsYourCluster bool     `json:"lists_your_cluster,omitempty"` // and most members in the receiver's latest report
-	Stalled          bool     `json:"stalled,omitempty"`            // the sender's probe passes, since only silent addresses block a founding
-	Promise          *Promise `json:"promise,omitempty"`            // set if the receiver is resuming
-
-	// The fields of a request.
-	Proposal   *Proposal       `json:"proposal,omitempty"`
-	Invitation *Invitation     `json:"invitation,omitempty"`
-	Retire     uint64          `json:"retire,omitempty"`  // the replica that must hand over its duties
-	Promote    uint64          `json:"promote,omitempty"` // the replica that must become a voter
-	Link       *LinkRequest    `json:"link,omitempty"`    // turns the stream into a client's link
-	Call       json.RawMessage `json:"call,omitempty"`    // an administrative call for the receiver's replica
-	Table      bool            `json:"table,omitempty"`   // asks for Rows; release 6691710f closes the stream
-
-	// The fields of a response.
-	Refusal   string            `json:"refusal,omitempty"`   // why the request was not carried out
-	Carryover *backup.Carryover `json:"carryover,omitempty"` // answers an accepted proposal
-	Rows      []Row             `json:"rows,omitempty"`
-}
 
 // A Report describes an instance. It is immutable.
 type Report struct {
@@ -89,12 +59,6 @@ type Report struct {
 	AgreedTime int64 `json:"agreed_time,omitempty"` // the time on which most clocks agree, if they do
 }
 
-// A Label identifies an instance to operators.
-type Label struct {
-	Host string `json:"host,omitempty"` // Options.Host, or the hostname
-	Key  string `json:"key,omitempty"`  // of its client, whose number would repeat from cluster to cluster
-}
-
 func (r *Report) Name() string { return r.Label.At(r.Address) }
 
 // Follows reports whether the instance follows c, which may be nil.
@@ -115,46 +79,6 @@ func (r *Report) HasQuorum() bool { return r.Cluster != nil && r.Replica != nil 
 
 // Running reports whether the instance's replica can grant locks.
 func (r *Report) Running() bool { return r.HasQuorum() && r.Replica.Ready }
-
-// A Cluster is the result of one founding, with its members as a leader has read them. It is immutable.
-type Cluster struct {
-	ID      string   `json:"id"`      // random
-	Start   int64    `json:"start"`   // end of the grace period, in Unix milliseconds on the median clock
-	Version uint64   `json:"version"` // grows with each change of the members
-	Members []Member `json:"members"` // of any Raft group, sorted by ID
-}
-
-// A Member is a replica of a cluster.
-type Member struct {
-	ID      uint64 `json:"id"`
-	Address string `json:"address"`
-	Voting  bool   `json:"voting,omitempty"` // it votes in every Raft group
-}
-
-// Voters returns the addresses of the voters by replica ID. c may be nil.
-func (c *Cluster) Voters() map[uint64]string {
-	voters := make(map[uint64]string)
-	if c != nil {
-		for _, m := range c.Members {
-			if m.Voting {
-				voters[m.ID] = m.Address
-			}
-		}
-	}
-	return voters
-}
-
-// Is reports whether c and other come from the same founding. Either may be nil.
-func (c *Cluster) Is(other *Cluster) bool { return c != nil && other != nil && c.ID == other.ID }
-
-func (c *Cluster) HasMember(id uint64) bool {
-	return slices.ContainsFunc(c.Members, func(m Member) bool { return m.ID == id })
-}
-
-// NewerThan reports whether c was founded after other. The ID breaks a tie.
-func (c *Cluster) NewerThan(other *Cluster) bool {
-	return c.Start > other.Start || c.Start == other.Start && c.ID > other.ID
-}
 
 // A ReplicaState describes a hosted replica.
 type ReplicaState struct {
@@ -184,30 +108,17 @@ type RaftState struct {
 	Voters map[uint64]string `json:"voters,omitempty"` // of the first group, with their addresses
 }
 
-// A Proposal asks an instance to give up its cluster for a new one.
-type Proposal struct {
-	Cluster  *Cluster      `json:"cluster"`
-	Instance string        `json:"instance"` // Instance and Revision identify the report that the founder has judged
-	Revision uint64        `json:"revision"`
-	Grace    time.Duration `json:"grace"` // the founder's
+// A Sighting passes on a sighting.
+type Sighting struct {
+	Age   time.Duration `json:"age"`
+	List  string        `json:"list,omitempty"`
+	Ended bool          `json:"ended,omitempty"` // the sender's list shows that the member has ended
 }
 
-// A Promise tells a resuming process that the sender agrees to no founding by an answer from before the restart that
-// lacks its address.
-type Promise struct {
-	Instance       string        `json:"instance"`                   // the process to which it is made
-	Following      time.Duration `json:"following"`                  // for how long the sender has followed the cluster in its report without a break
-	ListIsComplete bool          `json:"list_is_complete,omitempty"` // as far as the sender can tell
-}
-
-// An Invitation asks an instance to host a replica that was just added to the cluster in the sender's report.
-type Invitation struct {
-	Replica uint64      `json:"replica"`
-	DiskID  peer.DiskID `json:"disk"` // the log has bound it to the replica ID
-}
-
-// A LinkRequest asks for a client's link to the receiver's replica.
-type LinkRequest struct {
-	Cluster string `json:"cluster"` // ID of the cluster that the sender follows
-	Address string `json:"address"` // of the sender
+// A SharedAnswer is an answer of Discover that may take the place of earlier ones. It is immutable.
+type SharedAnswer struct {
+	From      string   `json:"from"` // the instance that got it
+	Addresses []string `json:"addresses"`
+	Added     []string `json:"added"`             // those of them that a cached answer may still lack
+	Removed   []string `json:"removed,omitempty"` // the other addresses in that instance's recent answers
 }
