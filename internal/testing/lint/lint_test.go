@@ -62,11 +62,6 @@ var impureImports = []string{"os", "net", "log", "math/rand", "crypto/rand", "co
 // impureTime is what of package time asks the clock or waits for it.
 var impureTime = []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep", "Tick", "NewTimer", "NewTicker"}
 
-const maxFunction = 70 // lines
-
-// tooLong are functions that cannot be shorter, with the reason. None yet.
-var tooLong = map[string]string{}
-
 // maySleep are the files that may call time.Sleep, with the reason, beside those
 // that run in the bubbles of testing/synctest, where no real time passes. To wait
 // for something is none: wait for the event.
@@ -153,7 +148,7 @@ var rules = map[string]rule{
 	"one place for Raft":     raftInReplica,
 	"the core is told":       coreIsTold,
 	"one door to the rules":  oneDoor,
-	"small":                  small,
+	"plain statements":       plainStatements,
 	"packages are named":     named,
 	"wait for the event":     noSleep,
 	"test code is for tests": noTestLibraries,
@@ -284,23 +279,6 @@ func oneDoor(f *file) (wrong []string) {
 func isTime(n *ast.SelectorExpr, names ...string) bool {
 	x, ok := n.X.(*ast.Ident)
 	return ok && x.Name == "time" && slices.Contains(names, n.Sel.Name)
-}
-
-func small(f *file) (wrong []string) {
-	if f.test {
-		return nil
-	}
-	for _, d := range f.Decls {
-		fn, ok := d.(*ast.FuncDecl)
-		if !ok {
-			continue
-		}
-		lines := f.set.Position(fn.End()).Line - f.set.Position(fn.Pos()).Line + 1
-		if lines > maxFunction && tooLong[f.path+" "+fn.Name.Name] == "" {
-			wrong = append(wrong, fmt.Sprintf("%s: %s has %d lines, more than %d", f.at(fn), fn.Name.Name, lines, maxFunction))
-		}
-	}
-	return wrong
 }
 
 func named(f *file) []string {
@@ -471,7 +449,6 @@ func TestRulesGuardSomething(t *testing.T) {
 // Each rule finds what it forbids, and lets pass what it does not.
 func TestRulesBite(t *testing.T) {
 	bitten := map[string]bool{}
-	longFunction := "package p\nfunc f() {\n" + strings.Repeat("\n", maxFunction-1) + "}\n"
 	for _, c := range []struct {
 		rule, path, src string
 		wrong           bool
@@ -518,9 +495,13 @@ func TestRulesBite(t *testing.T) {
 		{"the core is told", "internal/state/wire/x.go", `package wire; import "time"; var ttl time.Duration = time.Second`, false},
 		{"the core is told", "internal/state/wire/x_test.go", `package wire; import "time"; var _ = time.Now()`, false},
 		{"the core is told", "node.go", `package quorumlock; import "time"; var _ = time.Now()`, false},
-		{"small", "x.go", longFunction, true},
-		{"small", "x.go", strings.Replace(longFunction, "\n\n", "\n", 1), false},
-		{"small", "x_test.go", longFunction, false},
+		{"plain statements", "internal/forward/x.go", "package p\nfunc f() { a, b = 1, 2 }", true},
+		{"plain statements", "internal/forward/x.go", "package p\nfunc f() { a, b = g() }", false},
+		{"plain statements", "internal/forward/x.go", "package p\nfunc f() { if a = 1; b {} }", true},
+		{"plain statements", "internal/forward/x.go", "package p\nfunc f() { switch g(); {} }", true},
+		{"plain statements", "internal/forward/x.go", "package p\nfunc f() { if err = g(); err != nil {} }", false},
+		{"plain statements", "internal/forward/x.go", "package p\nfunc f() { a = b && c || d }", true},
+		{"plain statements", "internal/forward/x.go", "package p\nfunc f() { a = b && (c || d) }", false},
 		{"packages are named", "internal/x/x.go", `package util`, true},
 		{"packages are named", "internal/helpers/x.go", `package x`, true},
 		{"packages are named", "queue/x_test.go", `package queue_test`, false},
