@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
 // This file moves a running instance to another address. See docs/design/discovery.md, "A change of address".
@@ -120,8 +121,8 @@ func (in *Instance) moveAfterHandover(address string, alternatives []string) err
 	in.mu.Lock()
 	h := in.hosted
 	// A voter first hands over its vote, which one odd answer must not cause.
-	in.moving = len(alternatives) > 0 && h != nil && !in.list.has(address) && in.list.settled(maxAnswerAge)
-	if in.moving && in.list.settled(maxAnswerAge+stuckFactor*in.unit()) { // there is no quorum, or no substitute
+	in.moving = len(alternatives) > 0 && h != nil && !in.list.has(address) && in.list.settled(timing.MaxAnswerAge)
+	if in.moving && in.list.settled(timing.MaxAnswerAge+stuckFactor*in.unit()) { // there is no quorum, or no substitute
 		h.stop(errAbandoned)
 	}
 	in.mu.Unlock()

@@ -6,14 +6,11 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
 // Behind several caches, a list that keeps changing is never the same at all instances. This file lets them agree on the
 // latest answer. See docs/design/discovery.md, "When the list keeps changing".
-
-// sampleTime is how long it takes to tell samples from cached answers: an address must be missing 30 s after it was
-// named, and be named again after another 30 s. The rest is a margin.
-const sampleTime = 3 * maxAnswerAge
 
 // replaces reports whether a is later than answer, provided that all its addresses have a running
 // instance. A founding checks that. members are the addresses that only an instance's own answer may show to be gone.
@@ -51,27 +48,27 @@ type listedTimes struct {
 
 // record takes in an answer. An earlier one stays the latest for at most patience after it was last returned.
 func (h *answerHistory) record(answer []string, askedAt, patience time.Duration) {
-	if h.named == nil || askedAt-h.askedAt > maxAnswerAge {
+	if h.named == nil || askedAt-h.askedAt > timing.MaxAnswerAge {
 		*h = answerHistory{named: make(map[string]*listedTimes), consistentSince: askedAt}
 	}
 	hasNew := false
 	for _, address := range answer {
 		times := h.named[address]
-		if times != nil && times.ended != 0 && askedAt-times.ended > maxAnswerAge { // a sample, or a reused address
+		if times != nil && times.ended != 0 && askedAt-times.ended > timing.MaxAnswerAge { // a sample, or a reused address
 			h.consistentSince, times = askedAt, nil
 		}
 		if times == nil {
 			times, hasNew = &listedTimes{first: askedAt}, true
 			h.named[address] = times
 		} else if times.last < h.askedAt {
-			h.mixedUntil = askedAt + maxAnswerAge
+			h.mixedUntil = askedAt + timing.MaxAnswerAge
 		}
 		times.last = askedAt
 	}
 	for address, times := range h.named {
-		if askedAt-times.last > sampleTime {
+		if askedAt-times.last > timing.SampleTime {
 			delete(h.named, address)
-		} else if times.ended == 0 && times.last < askedAt && askedAt-times.first >= maxAnswerAge {
+		} else if times.ended == 0 && times.last < askedAt && askedAt-times.first >= timing.MaxAnswerAge {
 			times.ended = askedAt
 		}
 	}
@@ -89,13 +86,13 @@ func (h *answerHistory) mayPrecedeLatest(answer []string) bool {
 // isOld reports whether every cache must have learned of address.
 func (h *answerHistory) isOld(address string) bool {
 	times := h.named[address]
-	return times == nil || h.askedAt-times.first >= maxAnswerAge
+	return times == nil || h.askedAt-times.first >= timing.MaxAnswerAge
 }
 
 // share returns the latest answer of the instance at from, or nil if it may be a sample or can replace no other.
 func (h *answerHistory) share(from string) *report.SharedAnswer {
 	added := slices.DeleteFunc(slices.Clone(h.latest), h.isOld)
-	if h.askedAt-h.consistentSince < sampleTime || len(added) == 0 || !slices.Contains(h.latest, from) {
+	if h.askedAt-h.consistentSince < timing.SampleTime || len(added) == 0 || !slices.Contains(h.latest, from) {
 		return nil
 	}
 	return &report.SharedAnswer{From: from, Addresses: h.latest, Added: added, Removed: without(slices.Sorted(maps.Keys(h.named)), h.latest)}
@@ -140,7 +137,7 @@ func lowestWith(answers []*report.SharedAnswer, addresses []string) (lowest *rep
 // sharedAnswersLocked returns the answers that this instance and those in contact with it share, and those that they relay.
 func (in *Instance) sharedAnswersLocked() (direct, relayed []*report.SharedAnswer) {
 	// Whoever shares an answer may have to found by it. With Join, its list need not even be right.
-	if !in.cfg.Engine.Join && in.Uptime() >= in.hostAfter && in.Uptime()-in.following.quorumAt >= maxAnswerAge {
+	if !in.cfg.Engine.Join && in.Uptime() >= in.hostAfter && in.Uptime()-in.following.quorumAt >= timing.MaxAnswerAge {
 		if own := in.list.history.share(in.address); own != nil {
 			direct = append(direct, own)
 		}

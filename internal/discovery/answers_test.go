@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
 // sharing returns the report of host n, which shares an answer.
@@ -71,7 +72,7 @@ func TestSharedAnswerIsTaken(t *testing.T) {
 	})
 	runInBubble(t, "the instance that shares it founds", func(t *testing.T, f *fixture) {
 		a, b := f.open(1), f.open(2)
-		b.queryFor(sampleTime, []int{2})
+		b.queryFor(timing.SampleTime, []int{2})
 		for range 5 {
 			b.query(1, 2)
 			b.ask(1)
@@ -98,10 +99,10 @@ func TestWhoSharesAnAnswer(t *testing.T) {
 		duration     time.Duration
 		join, shares bool
 	}{
-		"an old instance":  {before: [][]int{{1, 2}}, duration: sampleTime, shares: true},
+		"an old instance":  {before: [][]int{{1, 2}}, duration: timing.SampleTime, shares: true},
 		"a young instance": {before: [][]int{{1, 2}}, duration: time.Minute},
-		"one with Join":    {before: [][]int{{1, 2}}, duration: sampleTime, join: true},
-		"one with samples": {before: [][]int{{1, 2}, {1, 3}}, duration: 10 * sampleTime},
+		"one with Join":    {before: [][]int{{1, 2}}, duration: timing.SampleTime, join: true},
+		"one with samples": {before: [][]int{{1, 2}, {1, 3}}, duration: 10 * timing.SampleTime},
 	} {
 		runInBubble(t, name, func(t *testing.T, f *fixture) {
 			a := f.open(1, func(cfg *Config) { cfg.Engine.Join = tt.join })
@@ -116,13 +117,13 @@ func TestWhoSharesAnAnswer(t *testing.T) {
 func TestNewAddressLeavesTheList(t *testing.T) {
 	runInBubble(t, "at once behind one cache", func(t *testing.T, f *fixture) {
 		a := f.open(1)
-		a.queryFor(sampleTime, []int{1})
+		a.queryFor(timing.SampleTime, []int{1})
 		a.query(1, 2)
 		require.Equal(t, addrs(1), a.query(1))
 	})
 	runInBubble(t, "when no cache returns it any more", func(t *testing.T, f *fixture) {
 		a := f.open(1)
-		a.queryFor(sampleTime, []int{1})
+		a.queryFor(timing.SampleTime, []int{1})
 		a.queryFor(2*time.Second, []int{1, 2}, []int{1})
 		require.Equal(t, addrs(1, 2), a.query(1))
 		a.queryFor(5*time.Second, []int{1})

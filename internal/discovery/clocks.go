@@ -6,13 +6,11 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
 // This file compares the wall clocks of the instances. See docs/design/discovery.md, "Clocks".
-
-// clockTolerance is how far two wall clocks may differ and still agree. It is well below the shortest grace period.
-const clockTolerance = 2 * time.Second
 
 // A reading is what a wall clock showed at some moment between two values of the lease clock. The zero value is none.
 type reading struct {
@@ -32,7 +30,7 @@ func (r reading) offset(wall time.Time, now time.Duration) time.Duration {
 func median(offsets []time.Duration) (offset time.Duration, isAgreed bool) {
 	offset, agreeing := slices.Sorted(slices.Values(offsets))[len(offsets)/2], 0
 	for _, other := range offsets {
-		if (other - offset).Abs() <= clockTolerance {
+		if (other - offset).Abs() <= timing.ClockTolerance {
 			agreeing++
 		}
 	}
@@ -74,7 +72,7 @@ func (in *Instance) compareClocksLocked(addresses []string, quorum int) time.Dur
 		agreed, reference = reading{wall.Add(offset).UnixMilli(), now, now}, offset
 	}
 	for i := len(sources) - 1; i > 0; i-- {
-		if lead := offsets[i] - reference; lead.Abs() > clockTolerance {
+		if lead := offsets[i] - reference; lead.Abs() > timing.ClockTolerance {
 			outlier = in.describeClock(sources[i], lead, isAgreed)
 		}
 	}
@@ -127,7 +125,7 @@ func (in *Instance) ClockLead() time.Duration {
 
 func (in *Instance) clockLeadLocked() time.Duration {
 	if agreed := in.clocks.agreed; agreed.unixMilli != 0 {
-		if offset := agreed.offset(in.Clock.Now(), in.LeaseClock()); offset.Abs() > clockTolerance {
+		if offset := agreed.offset(in.Clock.Now(), in.LeaseClock()); offset.Abs() > timing.ClockTolerance {
 			return -offset
 		}
 	}

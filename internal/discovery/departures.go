@@ -14,9 +14,6 @@ import (
 // A member that the list lacks may have ended, or may be newer than the answer. This file tells the two apart. See
 // docs/design/discovery.md, "When a member has left the list".
 
-// maxAnswerAge is how long an answer of Discover may be out of date. It is how long Kubernetes caches DNS records.
-const maxAnswerAge = 30 * time.Second
-
 // A memberKey identifies a member among those of all clusters.
 type memberKey struct {
 	cluster string

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
 // An instance with the list {1, 2, 3} learns of a member at host 2, and gets a report from host 3, whose list is {1, 3}.
@@ -21,8 +22,8 @@ func TestSightingsShowADeparture(t *testing.T) {
 	}{
 		{"the answer may be cached", report.Sighting{}, listOf(now+30*time.Second-1, 1), false},
 		{"the answer cannot be cached", report.Sighting{}, listOf(now+30*time.Second, 1), true},
-		{"the member is too young", report.Sighting{Age: maxAnswerAge - 1}, listOf(now, 1), false},
-		{"the member is old enough", report.Sighting{Age: maxAnswerAge}, listOf(now, 1), true},
+		{"the member is too young", report.Sighting{Age: timing.MaxAnswerAge - 1}, listOf(now, 1), false},
+		{"the member is old enough", report.Sighting{Age: timing.MaxAnswerAge}, listOf(now, 1), true},
 		{"an address is new to the member", report.Sighting{List: own.digest}, listOf(now, 1, 4), true},
 		{"no address is new", report.Sighting{List: own.digest}, listOf(now, 1, 3), false},
 		{"an address is new to this instance only", report.Sighting{List: "another"}, listOf(now, 1, 4), false},

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 )
 
@@ -60,7 +61,7 @@ func TestEarlyExitKeepsTheReplica(t *testing.T) {
 		for _, path := range []string{dir, filepath.Join(dir, recordName)} { // files do not get the simulated time
 			require.NoError(t, os.Chtimes(path, time.Time{}, time.Now()))
 		}
-		time.Sleep(orphanLifetime + time.Minute)
+		time.Sleep(timing.OrphanLifetime + time.Minute)
 		require.True(t, a.start().resumes(1, 2))
 	})
 	runInBubble(t, "however often", func(t *testing.T, f *fixture) {
@@ -77,7 +78,7 @@ func TestEarlyExitKeepsTheReplica(t *testing.T) {
 		a := newRestartable(f)
 		for range maxResumeAttempts + 1 {
 			if !a.restart(0).resumes(1, 2) {
-				time.Sleep(2 * recordInterval)
+				time.Sleep(2 * timing.RecordInterval)
 				a.requireReplica()
 			}
 		}
@@ -115,7 +116,7 @@ func TestCrashesAreCounted(t *testing.T) {
 		a := newRestartable(f)
 		require.Zero(t, a.report().Crashes)
 		require.Equal(t, 2, a.restart(0).record().restart(time.Hour).report().Crashes)
-		time.Sleep(provenAge)
+		time.Sleep(timing.ProvenAge)
 		require.Zero(t, a.report().Crashes)
 		require.Equal(t, 1, a.record().restart(0).report().Crashes)
 		require.NoError(t, a.Shutdown(t.Context()))

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
 // logJoining logs that this instance follows the cluster of the instance at address.
@@ -63,11 +64,7 @@ func (in *Instance) logNotResuming(why string, wasShutDown bool) {
 	in.Log.Log(in.Ctx, level, notResuming, "why", why)
 }
 
-// lastInstanceAllowance is how long the last instance of a larger cluster may run before it warns of a cluster of one.
-// When a deployment stops, one instance is always the last. An instance that stays alone may be one side of a split brain.
-const lastInstanceAllowance = time.Minute
-
-// An aloneLog warns once for each period in which the instance is a cluster of one.
+// An aloneLog warns once for each period in which the instance is a cluster of one. It may be one side of a split brain.
 type aloneLog struct {
 	since  time.Duration // the uptime at which the period began
 	warned bool
@@ -78,7 +75,7 @@ func (l *aloneLog) updateLocked(in *Instance) {
 		*l = aloneLog{since: in.Uptime()}
 		return
 	}
-	mayStopSoon := in.following.shared && in.Uptime()-l.since < lastInstanceAllowance
+	mayStopSoon := in.following.shared && in.Uptime()-l.since < timing.LastInstanceAllowance
 	if !l.warned && !mayStopSoon {
 		in.Log.Warn(aloneWarning, "address", in.address)
 		l.warned = true

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
@@ -78,7 +79,7 @@ func (l *waitLog) advance(e *proc.Env) (level slog.Level, isDue bool) {
 	now := e.Uptime()
 	if l.since == 0 {
 		l.since, l.next = now, now+e.UnreachableTimeout()
-		l.repeat = backoff.Exponential{Min: 5 * e.UnreachableTimeout(), Max: 10 * time.Minute}
+		l.repeat = backoff.Exponential{Min: 5 * e.UnreachableTimeout(), Max: timing.MaxLogRepeat}
 	}
 	if now < l.next {
 		return l.level, false

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -37,11 +38,11 @@ type following struct {
 // quiet returns for how long the cluster has had its chance to report a quorum, and has not.
 func (f *following) quiet(now time.Duration) time.Duration { return now - max(f.quorumAt, f.since) }
 
-// recentVoters returns the highest number of voters that the cluster has had within provenAge.
+// recentVoters returns the highest number of voters that the cluster has had within timing.ProvenAge.
 func (f *following) recentVoters(now time.Duration) int {
 	most := len(f.cluster.Voters())
 	for voters, at := range f.hadVotersAt {
-		if at != 0 && now-at < provenAge {
+		if at != 0 && now-at < timing.ProvenAge {
 			most = max(most, voters)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
 // This file founds a cluster. Its safety rests on each condition here and in judge.go: see docs/design/discovery.md,
@@ -45,7 +46,7 @@ func (in *Instance) cannotFoundLocked() bool {
 func (in *Instance) defersFoundingLocked() bool {
 	// Every instance calls the addresses before the founder, so the founder must be among the first.
 	first := in.list.addresses[:min(len(in.list.addresses), maxReplicas)]
-	if in.Uptime() >= provenAge || in.hasLeaderLocked() || !slices.Contains(first, in.address) {
+	if in.Uptime() >= timing.ProvenAge || in.hasLeaderLocked() || !slices.Contains(first, in.address) {
 		return false
 	}
 	for _, address := range without(first, []string{in.address}) {

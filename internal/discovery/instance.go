@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
@@ -182,9 +183,9 @@ func (in *Instance) sleepAtLeast(minPause, d time.Duration, wake <-chan struct{}
 func (in *Instance) ageLocked() time.Duration { return max(in.Uptime(), in.formerAge, 1) }
 
 // recentCrashesLocked returns how many processes in a row have ended on the instance's directory without Shutdown. The
-// count starts again once a process has run for provenAge.
+// count starts again once a process has run for timing.ProvenAge.
 func (in *Instance) recentCrashesLocked() int {
-	if in.Uptime() >= provenAge {
+	if in.Uptime() >= timing.ProvenAge {
 		return 0
 	}
 	return in.crashes

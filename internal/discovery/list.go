@@ -12,20 +12,15 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-const (
-	// listMemory is how long an address is remembered after it has left the list.
-	listMemory = 10 * time.Second
-	// outageMemory takes its place while there is no running cluster. It applies only to addresses that do not answer.
-	outageMemory = 10 * time.Minute
-	// sampleChanges is the number of changes without a pause from which a list looks like a sample.
-	sampleChanges = 3
-)
+// sampleChanges is the number of changes without a pause from which a list looks like a sample.
+const sampleChanges = 3
 
 // A list is the last usable answer of Options.Discover, and what the earlier ones have shown. Its times are uptimes.
 type list struct {
@@ -47,7 +42,7 @@ type list struct {
 }
 
 // answerAge returns how long a founding must suspect an answer of being out of date.
-func (l *list) answerAge() time.Duration { return cmp.Or(l.maxAge, maxAnswerAge) }
+func (l *list) answerAge() time.Duration { return cmp.Or(l.maxAge, timing.MaxAnswerAge) }
 
 func (l *list) has(address string) bool {
 	_, found := slices.BinarySearch(l.addresses, address)

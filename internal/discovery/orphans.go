@@ -8,13 +8,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 )
 
 // An orphan is the temporary directory of a process that was killed.
-
-// orphanLifetime is how long the orphan of another instance is kept. Kubernetes waits for at most five minutes.
-const orphanLifetime = 15 * time.Minute
 
 // temporaryDirs returns the paths of this user's temporary directories.
 func temporaryDirs(parent string) (paths []string, err error) {
@@ -36,7 +34,7 @@ func removeOrphans(parent string, lifetime time.Duration) {
 	}
 	paths, _ := temporaryDirs(parent) // the next start tries again
 	for _, path := range paths {
-		if changedWithin(path, time.Minute) || changedWithin(filepath.Join(path, recordName), lifetime) {
+		if changedWithin(path, timing.NewDirectoryAge) || changedWithin(filepath.Join(path, recordName), lifetime) {
 			continue
 		}
 		if lock, err := datadir.Lock(path); err == nil {
@@ -52,7 +50,7 @@ func (d *directory) inherit(o owner) (r *record, refusal string) {
 	d.sem <- struct{}{}
 	defer func() { <-d.sem }()
 	if d.isTemporary() {
-		defer removeOrphans(d.parent, orphanLifetime)
+		defer removeOrphans(d.parent, timing.OrphanLifetime)
 		if refusal := d.adoptOrphan(o); refusal != "" {
 			return nil, refusal
 		}

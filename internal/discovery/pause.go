@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/link"
 )
 
@@ -61,11 +62,11 @@ func (in *Instance) isIsolatedLocked() bool {
 	if in.cfg.Engine.Join || !in.hasOnlyVoteLocked() {
 		return false
 	}
-	isDropped := !l.has(in.address) && l.askedAt >= maxAnswerAge // an earlier answer may be from before its start
-	isUnknown := l.err != nil && in.Uptime()-l.askedAt >= maxAnswerAge && len(l.addresses) > 1
+	isDropped := !l.has(in.address) && l.askedAt >= timing.MaxAnswerAge // an earlier answer may be from before its start
+	isUnknown := l.err != nil && in.Uptime()-l.askedAt >= timing.MaxAnswerAge && len(l.addresses) > 1
 	isDisconnected := in.hasLostIP && len(l.addresses) > 1 // Docker delists such a container at once
 	// Two caches may disagree, so an answer that names it again can be the older one.
-	mayBeStale := in.pause.isolated && l.askedAt-in.absentAt < maxAnswerAge && len(l.addresses) > 1
+	mayBeStale := in.pause.isolated && l.askedAt-in.absentAt < timing.MaxAnswerAge && len(l.addresses) > 1
 	return (isDropped || isUnknown || isDisconnected || mayBeStale) && !slices.ContainsFunc(slices.Concat(l.addresses, in.sightings.addresses()), func(address string) bool {
 		r := in.reportFromLocked(address)
 		return address != in.address && r != nil && (r.Cluster == nil || r.Follows(f.cluster))

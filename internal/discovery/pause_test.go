@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
 // checkPause reports whether the instance may serve after a check.
@@ -42,7 +44,7 @@ func TestPausedVoterWhoseListFails(t *testing.T) {
 func TestIsolatedVoter(t *testing.T) {
 	runInBubble(t, "looks for a successor before it serves again", func(t *testing.T, f *fixture) {
 		in := f.open(1)
-		time.Sleep(maxAnswerAge)
+		time.Sleep(timing.MaxAnswerAge)
 		in.settle(1)
 		require.True(t, in.checkPause())
 		in.requireFounds()
@@ -57,7 +59,7 @@ func TestIsolatedVoter(t *testing.T) {
 		in.answer(2)
 		require.False(t, in.checkPause(), "an address that was not tried does not answer")
 		in.answer(1, 2)
-		for range maxAnswerAge / time.Second {
+		for range timing.MaxAnswerAge / time.Second {
 			in.ask(2)
 			require.False(t, in.checkPause(), "the answer may be an older one from another cache")
 			time.Sleep(time.Second)

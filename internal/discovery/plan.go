@@ -47,7 +47,7 @@ type situation struct {
 	staleList  bool // the next answer of Discover may name a candidate
 	overdue    bool // the situation has been unsettled for too long to wait any further
 
-	// The highest number of voters within provenAge. After that time, the voters that still run are proven.
+	// The highest number of voters within timing.ProvenAge. After that time, the voters that still run are proven.
 	recentVoters int
 }
 

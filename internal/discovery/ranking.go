@@ -4,10 +4,9 @@ import (
 	"cmp"
 	"slices"
 	"time"
-)
 
-// provenAge is the age from which an instance is proven, however old the others are.
-const provenAge = time.Minute
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
+)
 
 // An instanceInfo is what the leader knows of a member, or of a candidate: an instance that could host one.
 type instanceInfo struct {
@@ -60,7 +59,7 @@ func (all instanceInfos) ids() (ids []uint64) {
 // that have started together. Each is judged as of its report, so that silence changes nothing.
 func (all instanceInfos) markNewcomers(oldest time.Duration) {
 	for i, m := range all {
-		all[i].newcomer = m.age != 0 && m.age < min(provenAge, (oldest-m.reportAge)*2/3)
+		all[i].newcomer = m.age != 0 && m.age < min(timing.ProvenAge, (oldest-m.reportAge)*2/3)
 	}
 }
 

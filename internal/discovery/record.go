@@ -13,15 +13,13 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 )
 
 const (
 	recordFormat = 1
 	recordName   = "instance.json"
-
-	// maxRecordLag is how long a replica may have run after its last record. A later change has put a file back.
-	maxRecordLag = 3 * time.Second
 )
 
 // A record is what an instance leaves in its directory for the next process at its address. A replica is resumed only
@@ -112,7 +110,7 @@ func readRecord(dir string, o owner) (r *record, refusal string) {
 	_, written := lstat(stamp)
 	path := filepath.Join(dir, replicaDirName)
 	r.Replica.flag = fileVersion(datadir.FlagPath(path))
-	if r.Replica.Cluster == nil || !r.Replica.describes(path) || hasChangedSince(path, written.Add(maxRecordLag)) {
+	if r.Replica.Cluster == nil || !r.Replica.describes(path) || hasChangedSince(path, written.Add(timing.MaxRecordLag)) {
 		r.Replica = nil
 		return r, "the replica's files have changed since the last record, or cannot be read"
 	}

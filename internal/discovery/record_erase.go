@@ -3,6 +3,8 @@ package discovery
 import (
 	"errors"
 	"fmt"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
 // eraseRecord keeps later processes from resuming a replica that the instance has given up for a founding, or that it has
@@ -26,7 +28,7 @@ func (in *Instance) eraseRecord() error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	listAge := in.Uptime() - in.list.askedAt
-	mayHaveWitness := w.replica != nil && in.LeaseClock()-w.replica.LeaseClock-listAge < 2*maxAnswerAge
+	mayHaveWitness := w.replica != nil && in.LeaseClock()-w.replica.LeaseClock-listAge < timing.WitnessesListed
 	if mayHaveWitness || in.cfg.Engine.StaysListed || w.hasFormerListing {
 		return fmt.Errorf("its former replica could still be resumed, so repair its directory or replace the instance: %w", err)
 	}

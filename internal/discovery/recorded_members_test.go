@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -54,7 +55,7 @@ func TestRestartKeepsTheKnownMembers(t *testing.T) {
 			a.requireWaits(obstacle)
 			require.ErrorContains(t, a.offer(proposedBy(2, 2), a.report()), obstacle)
 
-			time.Sleep(maxAnswerAge - gap - a.Uptime() - time.Second)
+			time.Sleep(timing.MaxAnswerAge - gap - a.Uptime() - time.Second)
 			a.answer(1)
 			a.requireWaits(obstacle)
 			time.Sleep(time.Second + time.Millisecond)

@@ -2,11 +2,9 @@ package discovery
 
 import (
 	"sync"
-	"time"
-)
 
-// recordInterval is the longest time between two records.
-const recordInterval = time.Second
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
+)
 
 // A recorder keeps the record of an instance up to date.
 type recorder struct {
@@ -75,7 +73,6 @@ func (in *Instance) loadRecord(address string) {
 
 // recordLoop writes the record after each change, and at least every second.
 func (in *Instance) recordLoop() {
-	const minPause = 20 * time.Millisecond
 	var failure waitLog
 	for {
 		changed, problem := in.Changed.Wait(), ""
@@ -83,7 +80,7 @@ func (in *Instance) recordLoop() {
 			problem = err.Error()
 		}
 		failure.update(in.Env, "a restart of this process would start empty", problem)
-		if !in.sleepAtLeast(minPause, in.schedule.Until(recordInterval), changed) {
+		if !in.sleepAtLeast(timing.RecordPause, in.schedule.Until(timing.RecordInterval), changed) {
 			return
 		}
 	}

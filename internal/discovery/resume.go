@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
 // This file resumes the replica of a former process. Its safety rests on each condition here: see
@@ -129,7 +130,7 @@ func (in *Instance) reopen(r *replicaRecord) useFunc {
 	return func(ctx context.Context, f func(path string) error) error {
 		if r.Attempts == maxResumeAttempts {
 			// The program may be failing for reasons of its own. It then ends in this wait too, and its record counts no attempts.
-			wait := r.RanFor + 2*recordInterval
+			wait := r.RanFor + 2*timing.RecordInterval
 			in.Log.Info("the last processes have ended soon after they opened the replica: waiting before the next attempt", "delay", wait.Round(time.Millisecond))
 			_ = in.writeRecord() // recordLoop reports an error
 			in.Sleep(wait, ctx.Done())

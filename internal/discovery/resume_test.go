@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
@@ -49,7 +50,7 @@ func newRestartable(f *fixture, options ...func(*restartable)) *restartable {
 	time.Sleep(10 * time.Minute)
 	a.start().follow(a.leader)
 	a.replica = a.invite(1, a.leader)
-	time.Sleep(maxAnswerAge) // so that host 3 counts as gone
+	time.Sleep(timing.MaxAnswerAge) // so that host 3 counts as gone
 	a.witness.answer(1, 2)
 	a.settle(1, 2)
 	return a.record()
@@ -155,7 +156,7 @@ func TestRulesOfTheRecord(t *testing.T) {
 	})
 	runInBubble(t, "the age outlasts a crash, but not Shutdown", func(t *testing.T, f *fixture) {
 		a := newRestartable(f).restart(0)
-		require.Greater(t, a.report().Age, maxAnswerAge)
+		require.Greater(t, a.report().Age, timing.MaxAnswerAge)
 		require.NoError(t, a.Shutdown(t.Context()))
 		require.Less(t, a.start().report().Age, time.Second)
 	})
@@ -174,7 +175,7 @@ func TestRulesOfPromises(t *testing.T) {
 		require.True(t, a.resumes(1, 2))
 		a.witness.settle(2)
 		a.witness.requireWaits("may have restarted")
-		time.Sleep(maxAnswerAge)
+		time.Sleep(timing.MaxAnswerAge)
 		a.witness.answer(2)
 		a.witness.requireFounds()
 	})
@@ -289,12 +290,12 @@ func TestRulesOfStaysListed(t *testing.T) {
 		require.True(t, a.restart(time.Hour).record().restart(time.Hour).resumes(1, 3))
 	})
 	runInBubble(t, "listed_in_caches", func(t *testing.T, f *fixture) {
-		for _, listedFor := range []time.Duration{maxAnswerAge - time.Second, maxAnswerAge} {
+		for _, listedFor := range []time.Duration{timing.MaxAnswerAge - time.Second, timing.MaxAnswerAge} {
 			a := newRestartable(f, staysListed)
 			a.answer(2)
 			a.answer(1, 2)
 			time.Sleep(listedFor)
-			require.Equal(t, listedFor == maxAnswerAge, a.record().restart(time.Minute).resumes(1, 3))
+			require.Equal(t, listedFor == timing.MaxAnswerAge, a.record().restart(time.Minute).resumes(1, 3))
 			a.kill()
 			require.NoError(t, a.witness.Close())
 		}

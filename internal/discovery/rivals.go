@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
 // This file weighs the evidence that the list is wrong. See docs/design/discovery.md, "When the list is wrong".
@@ -39,7 +40,7 @@ func isListed(r *report.Report, l *list) bool {
 // mayFollow reports whether the cluster in r is of the deployment that l describes. A single address proves nothing
 // while a cache may explain that the lists differ.
 func mayFollow(r *report.Report, l *list, listsUs bool) bool {
-	return listsUs && l.has(r.Address) && isListed(r, l) && (r.List == l.digest || len(r.Cluster.Members) > 1 || l.settled(maxAnswerAge))
+	return listsUs && l.has(r.Address) && isListed(r, l) && (r.List == l.digest || len(r.Cluster.Members) > 1 || l.settled(timing.MaxAnswerAge))
 }
 
 // mayMergeLocked reports whether the cluster in r and this instance's list each other.
@@ -53,7 +54,7 @@ func (in *Instance) mayBelongLocked(r *report.Report) bool {
 	l := &in.list
 	namedAt, wasNamed := l.lastNamed[r.Address]
 	switch {
-	case in.contacts[r.Address].listsUs, in.sightings.knows(r.Cluster), wasNamed && l.askedAt-namedAt <= listMemory:
+	case in.contacts[r.Address].listsUs, in.sightings.knows(r.Cluster), wasNamed && l.askedAt-namedAt <= timing.ListMemory:
 		return true
 	case !wasNamed || !mostMembers(r.Cluster, l.wasNamed):
 		return false
@@ -61,8 +62,8 @@ func (in *Instance) mayBelongLocked(r *report.Report) bool {
 	// The addresses may have passed to another deployment. Then the process is newer than the answers that named it,
 	// and has a list of its own, which lacks this instance for longer than a cache would.
 	startedAt := in.Uptime() - in.uptimeOfLocked(r)
-	wasListed := namedAt-startedAt >= maxAnswerAge && !in.sightings.hasOlder(r.Address, startedAt) // a dead member may stay listed
-	return wasListed || r.Unlisted || !l.settled(maxAnswerAge+listMemory)
+	wasListed := namedAt-startedAt >= timing.MaxAnswerAge && !in.sightings.hasOlder(r.Address, startedAt) // a dead member may stay listed
+	return wasListed || r.Unlisted || !l.settled(timing.MaxAnswerAge+timing.ListMemory)
 }
 
 // findReportLocked returns the current report of another instance that matches, or nil. Of several it returns the one
@@ -124,7 +125,7 @@ func (in *Instance) yieldLocked(r *report.Report) {
 
 // mayBeListedLocked reports whether the list names the member at address, or may be a cached answer from before its start.
 func (in *Instance) mayBeListedLocked(address string) bool {
-	return in.list.has(address) || !in.sightings.hasOlder(address, in.list.askedAt-maxAnswerAge)
+	return in.list.has(address) || !in.sightings.hasOlder(address, in.list.askedAt-timing.MaxAnswerAge)
 }
 
 // delistedLocked returns the addresses that have left the list and are due for an exchange. Those that fail are tried
@@ -138,15 +139,15 @@ func (in *Instance) delistedLocked() []string {
 
 // forgetDelistedLocked drops the addresses that have left the list, unless a cluster may still run there.
 func (in *Instance) forgetDelistedLocked() {
-	memory := outageMemory
+	memory := timing.OutageMemory
 	if f := &in.following; in.hasLeaderLocked() && f.ran {
-		memory = listMemory
+		memory = timing.ListMemory
 	}
 	for address, namedAt := range in.list.lastNamed {
 		if in.list.askedAt-namedAt <= memory || slices.Contains(in.sightings.addresses(), address) {
 			continue
 		}
-		if c := in.contacts[address]; memory == listMemory || c == nil || c.report == nil || in.Uptime()-c.heardAt > memory {
+		if c := in.contacts[address]; memory == timing.ListMemory || c == nil || c.report == nil || in.Uptime()-c.heardAt > memory {
 			in.list.forget(address)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
@@ -44,7 +45,7 @@ type rollout struct {
 
 // rolloutWait returns how long only silent addresses must block a founding. By then the list has dropped those that had
 // ended, and the leader of a running cluster has found this instance in its own list and called it.
-func (in *Instance) rolloutWait() time.Duration { return maxAnswerAge + noticeFactor*in.unit() }
+func (in *Instance) rolloutWait() time.Duration { return timing.MaxAnswerAge + noticeFactor*in.unit() }
 
 // ProbeRollout takes in whether a probe has found the instance ready. It says why the probe should pass although the
 // instance is not, or returns "".

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
 // The subtests in this file are named after the rules of the founding model. Each fails if the code lacks its rule.
@@ -132,7 +133,7 @@ func TestRulesOfDepartures(t *testing.T) {
 		a := f.open(1)
 		a.follow(leaderReport(clusterOf(1, 1, 2), 2))
 		a.settle(1)
-		time.Sleep(maxAnswerAge)
+		time.Sleep(timing.MaxAnswerAge)
 		a.requireWaitsFor(2) // waiting makes the answer no later
 		a.answer(1)
 		a.requireFounds()
@@ -140,7 +141,7 @@ func TestRulesOfDepartures(t *testing.T) {
 	runInBubble(t, "age_is_of_voter", func(t *testing.T, f *fixture) {
 		a := f.open(1)
 		a.follow(leaderReport(clusterOf(1, 1, 2, 3), 2))
-		time.Sleep(maxAnswerAge)
+		time.Sleep(timing.MaxAnswerAge)
 		c := clusterOf(1, 2, 2, 3, 4)
 		c.Members[2].Address = addr(3) // a new process at an address that has long been listed
 		a.follow(leaderReport(c, 2))
@@ -169,11 +170,11 @@ func TestRulesOfDepartures(t *testing.T) {
 	runInBubble(t, "needs_no_sighting", func(t *testing.T, f *fixture) {
 		a := f.open(1)
 		a.follow(leaderReport(clusterOf(1, 1, 2, 3), 2))
-		time.Sleep(maxAnswerAge)
+		time.Sleep(timing.MaxAnswerAge)
 		a.hear(leaderReport(clusterOf(1, 2, 2, 3, 4), 2)) // no answer names host 4
 		a.settle(1)
 		a.requireWaitsFor(4)
-		time.Sleep(maxAnswerAge)
+		time.Sleep(timing.MaxAnswerAge)
 		a.answer(1)
 		a.requireFounds()
 	})
@@ -184,7 +185,7 @@ func stalledFounding(t *testing.T, f *fixture) (founder *testInstance, resume fu
 	a, b, leader := f.open(1), f.open(2), leaderReport(clusterOf(1, 1, 2, 3), 3)
 	b.follow(leader)
 	resume = b.invite(2, leader).stallClose(t)
-	time.Sleep(maxAnswerAge)
+	time.Sleep(timing.MaxAnswerAge)
 	a.settle(1, 2)
 	b.settle(1, 2)
 	a.ask(2)

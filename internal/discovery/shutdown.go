@@ -6,13 +6,10 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
-
-// CloseGrace bounds how long Shutdown waits for Close after its ctx has ended. Close takes a few milliseconds unless the
-// disk is stalled.
-const CloseGrace = 200 * time.Millisecond
 
 // recordTimeout bounds how long Shutdown waits for the last write of the record.
 const recordTimeout = time.Second
@@ -34,7 +31,7 @@ func (in *Instance) Shutdown(ctx context.Context) error {
 		return errors.Join(err, closeErr)
 	case <-ctx.Done():
 	}
-	grace := in.Clock.Timer(CloseGrace)
+	grace := in.Clock.Timer(timing.CloseGrace)
 	defer grace.Stop()
 	select {
 	case closeErr := <-closed:
@@ -44,14 +41,11 @@ func (in *Instance) Shutdown(ctx context.Context) error {
 	}
 }
 
-// hurryDelay leaves a new instance the time to catch up, and the leader the time to act before Shutdown gives up.
-const hurryDelay = 250 * time.Millisecond
-
-// Hurry is called when Shutdown has less than a second left. After hurryDelay, it tells the leader to stop waiting for a
+// Hurry is called when Shutdown has less than a second left. After timing.HurryDelay, it tells the leader to stop waiting for a
 // better substitute.
 func (in *Instance) Hurry() {
 	in.Go(func() {
-		if !in.Sleep(hurryDelay) {
+		if !in.Sleep(timing.HurryDelay) {
 			return
 		}
 		in.mu.Lock()

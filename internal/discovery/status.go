@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -102,7 +103,7 @@ func (in *Instance) reassessVotersLocked(h *locktype.Health) {
 func (in *Instance) observationLocked() *health.Instance {
 	f, now := &in.following, in.Uptime()
 	o := &health.Instance{
-		Grace: in.cfg.Grace, ListAge: maxAnswerAge, Proposed: f.cluster != nil && f.quiet(now) < settleFactor*in.unit(), Ran: f.ran,
+		Grace: in.cfg.Grace, ListAge: timing.MaxAnswerAge, Proposed: f.cluster != nil && f.quiet(now) < settleFactor*in.unit(), Ran: f.ran,
 		FollowedFor: now - f.since, Silence: now - f.quorumAt, Slack: in.silenceLimit() - in.UnreachableTimeout(),
 		Joined: proc.IsClosed(in.joined), Hosting: in.hosted != nil, HostErr: in.hostErr, Alone: in.listsOnlyItselfLocked(),
 	}

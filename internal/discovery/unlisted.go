@@ -1,13 +1,16 @@
 package discovery
 
-import "github.com/quorumlock/quorumlock/internal/discovery/report"
+import (
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
+)
 
 // askForLaterAnswer lets a new instance hear of a shared answer while a cached one lacks it. Nobody can call it yet, since
 // it takes the address to listen at from its list.
 func (in *Instance) askForLaterAnswer() {
 	const maxAsked = 8 // keeps the traffic linear when many instances start at once
 	in.mu.Lock()
-	isDue := in.address == "" && in.list.err == nil && in.list.askedAt < maxAnswerAge
+	isDue := in.address == "" && in.list.err == nil && in.list.askedAt < timing.MaxAnswerAge
 	in.mu.Unlock()
 	if !isDue {
 		return

@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
@@ -99,7 +100,7 @@ func (in *Instance) await(ctx context.Context, done <-chan struct{}) error {
 // whole cluster, so the handover gets all of stopGrace that closing does not need.
 func (in *Instance) Shutdown(ctx context.Context) error {
 	defer context.AfterFunc(ctx, in.discovery.Hurry)()
-	extra := func() time.Duration { return stopGrace - discovery.CloseGrace }
+	extra := func() time.Duration { return stopGrace - timing.CloseGrace }
 	return withExtraTime(ctx, in.discovery.Clock, extra, func(ctx context.Context) error {
 		err := in.Client.shutdown(ctx)
 		in.former.shutdown(ctx)
