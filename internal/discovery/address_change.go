@@ -34,7 +34,7 @@ func (in *Instance) watchOwnIP(address string) {
 // ownIPLoop notes whether the machine still has the instance's IP address. listLoop cannot do that, since Discover may
 // hang without a network.
 func (in *Instance) ownIPLoop() {
-	for in.Sleep(in.schedule.Until(in.unit())) {
+	for in.Sleep(in.schedule.Until(in.times.Unit)) {
 		in.mu.Lock()
 		ip := in.ownIP
 		in.mu.Unlock()
@@ -122,7 +122,7 @@ func (in *Instance) moveAfterHandover(address string, alternatives []string) err
 	h := in.hosted
 	// A voter first hands over its vote, which one odd answer must not cause.
 	in.moving = len(alternatives) > 0 && h != nil && !in.list.has(address) && in.list.settled(timing.MaxAnswerAge)
-	if in.moving && in.list.settled(timing.MaxAnswerAge+stuckFactor*in.unit()) { // there is no quorum, or no substitute
+	if in.moving && in.list.settled(timing.MaxAnswerAge+in.times.Stuck) { // there is no quorum, or no substitute
 		h.stop(errAbandoned)
 	}
 	in.mu.Unlock()

@@ -100,11 +100,10 @@ func (h *answerHistory) share(from string) *report.SharedAnswer {
 
 // latestAnswer returns the answer that was requested at askedAt or, during a long outage, a later one in its place.
 func (in *Instance) latestAnswer(answer []string, askedAt time.Duration) []string {
-	const patienceFactor = 5
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	l := &in.list
-	l.history.record(answer, askedAt, patienceFactor*in.unit())
+	l.history.record(answer, askedAt, in.times.Notice)
 	l.recordNamed(answer, askedAt) // whoever answers at a replaced address must still prevent a founding
 	if l.shared, l.sharedBy = nil, ""; in.hasLeaderLocked() {
 		return answer

@@ -18,7 +18,7 @@ func sharing(n int, addresses, added, removed []string) *report.Report {
 
 // query gives the instance its next answer of Discover, and returns the list that results.
 func (in *testInstance) query(hosts ...int) []string {
-	time.Sleep(in.unit() / 2)
+	time.Sleep(in.times.ListPoll)
 	synctest.Wait()
 	latest := in.latestAnswer(addrs(hosts...), in.Uptime())
 	in.recordAnswer(latest, nil, in.Uptime())

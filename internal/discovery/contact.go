@@ -63,7 +63,7 @@ func (in *Instance) contactLocked(address string) *contact {
 
 // silenceLimit returns the time after which a silent instance or replica counts as unreachable.
 func (in *Instance) silenceLimit() time.Duration {
-	return in.UnreachableTimeout() + in.Scheduling.Slack(raft.GoroutineWakeupsPerHandshake)
+	return in.times.Unreachable + in.Scheduling.Slack(raft.GoroutineWakeupsPerHandshake)
 }
 
 // reportFromLocked returns the current report of the instance at address, which may be this one, or nil if it does not
@@ -80,7 +80,7 @@ func (in *Instance) reportFromLocked(address string) *report.Report {
 
 // forgetContactsLocked closes idle streams, and drops the contacts that have been idle for as long.
 func (in *Instance) forgetContactsLocked() {
-	idleSince := in.Uptime() - 2*in.UnreachableTimeout()
+	idleSince := in.Uptime() - in.times.Patience
 	for address, c := range in.contacts {
 		if c.busy || c.calledAt > idleSince {
 			continue
@@ -124,7 +124,7 @@ func (in *Instance) startExchangeLocked(address string) {
 // takeOpenStream reserves the open stream to address, and waits briefly if an exchange is using it. It returns nil if it
 // gets no stream.
 func (in *Instance) takeOpenStream(ctx context.Context, address string) (*contact, *peer.Stream) {
-	deadline := in.Uptime() + in.unit()/2
+	deadline := in.Uptime() + in.times.Response
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	c := in.contacts[address]

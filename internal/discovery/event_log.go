@@ -46,7 +46,7 @@ func (m instanceInfo) whyRetired() string {
 // persist are logged above Debug.
 func (l *leadership) logFailure(s step, err error) {
 	in := l.in
-	level, isDue := l.failing.advance(in.Env)
+	level, isDue := l.failing.advance(in)
 	if !isDue {
 		level = slog.LevelDebug
 	}

@@ -46,7 +46,7 @@ func (in *Instance) targetsLocked() (targets []string) {
 	}
 	for _, address := range listed {
 		// The clocks of all instances count until there are members.
-		if c := in.contacts[address]; c == nil || in.Uptime()-c.heardAt > in.unit()*3/2 || !f.ran && in.Uptime()-c.calledAt >= in.unit() {
+		if c := in.contacts[address]; c == nil || in.Uptime()-c.heardAt > in.times.ReportDue || !f.ran && in.Uptime()-c.calledAt >= in.times.Unit {
 			targets = append(targets, address)
 		}
 	}
@@ -89,7 +89,7 @@ func (in *Instance) searchLocked() string {
 	}
 	own, _ := slices.BinarySearch(listed, in.address) // so that the instances try different addresses
 	in.turn++
-	in.searchAfter = in.Uptime() + in.unit()*7/8 // two rounds may be a little less than a unit apart
+	in.searchAfter = in.Uptime() + in.times.AlmostUnit
 	return listed[(own+in.turn)%len(listed)]
 }
 

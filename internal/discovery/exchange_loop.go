@@ -6,16 +6,14 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
-	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
 // exchangeLoop exchanges reports until the instance stops, and founds a cluster when that is due.
 func (in *Instance) exchangeLoop() {
-	const minPauseDivisor = 100 // keeps reports that contradict each other from causing a busy loop
 	var waiting, resuming, listProblem waitLog
 	rival, clock := waitLog{level: slog.LevelWarn}, waitLog{level: slog.LevelWarn}
 	var alone aloneLog
-	for interval := in.unit() / 4; in.sleepAtLeast(in.unit()/minPauseDivisor, interval, in.wake); {
+	for interval := in.times.Round; in.sleepAtLeast(in.times.MinPause, interval, in.wake); {
 		in.mu.Lock()
 		in.checkPauseLocked()
 		in.maybeResumeLocked()
@@ -38,11 +36,11 @@ func (in *Instance) exchangeLoop() {
 		alone.updateLocked(in)
 		in.mu.Unlock()
 		in.cfg.OnOutage(outage)
-		waiting.update(in.Env, "not ready", reason)
-		resuming.update(in.Env, "the replica of the former process cannot be resumed yet", resumeObstacle)
-		listProblem.update(in.Env, "the list of instances is unusable", listWarning)
-		rival.update(in.Env, "the list of instances leads to another cluster", rivalWarning)
-		clock.update(in.Env, "the clocks of the instances differ", clockWarning)
+		waiting.update(in, "not ready", reason)
+		resuming.update(in, "the replica of the former process cannot be resumed yet", resumeObstacle)
+		listProblem.update(in, "the list of instances is unusable", listWarning)
+		rival.update(in, "the list of instances leads to another cluster", rivalWarning)
+		clock.update(in, "the clocks of the instances differ", clockWarning)
 	}
 }
 
@@ -50,10 +48,10 @@ func (in *Instance) exchangeLoop() {
 // replicas keep the short one, so that many instances do not load the few that could end it.
 func (in *Instance) exchangeIntervalLocked() time.Duration {
 	isBystander := in.hosted == nil && in.list.has(in.address) && !in.isFounderLocked()
-	if in.isSteadyLocked() || isBystander && in.following.quiet(in.Uptime()) > settleFactor*in.unit() {
-		return in.schedule.Until(in.unit())
+	if in.isSteadyLocked() || isBystander && in.following.quiet(in.Uptime()) > in.times.Settle {
+		return in.schedule.Until(in.times.Unit)
 	}
-	return in.unit() / 4
+	return in.times.Round
 }
 
 // A waitLog logs what an instance waits for. It skips short waits, and repeats itself at growing intervals.
@@ -63,11 +61,11 @@ type waitLog struct {
 	repeat      backoff.Exponential
 }
 
-func (l *waitLog) update(e *proc.Env, message, reason string) {
+func (l *waitLog) update(in *Instance, message, reason string) {
 	if reason == "" {
 		l.reset()
-	} else if level, isDue := l.advance(e); isDue {
-		e.Log.Log(e.Ctx, level, message, "health", reason)
+	} else if level, isDue := l.advance(in); isDue {
+		in.Log.Log(in.Ctx, level, message, "health", reason)
 	}
 }
 
@@ -75,11 +73,11 @@ func (l *waitLog) update(e *proc.Env, message, reason string) {
 func (l *waitLog) reset() { l.since = 0 }
 
 // advance begins or continues the wait. It reports whether a record is due, and at which level.
-func (l *waitLog) advance(e *proc.Env) (level slog.Level, isDue bool) {
-	now := e.Uptime()
+func (l *waitLog) advance(in *Instance) (level slog.Level, isDue bool) {
+	now := in.Uptime()
 	if l.since == 0 {
-		l.since, l.next = now, now+e.UnreachableTimeout()
-		l.repeat = backoff.Exponential{Min: 5 * e.UnreachableTimeout(), Max: timing.MaxLogRepeat}
+		l.since, l.next = now, now+in.times.Unreachable
+		l.repeat = backoff.Exponential{Min: in.times.MinLogRepeat, Max: timing.MaxLogRepeat}
 	}
 	if now < l.next {
 		return l.level, false

@@ -36,7 +36,7 @@ var (
 // listOf returns the list that results from one answer.
 func listOf(askedAt time.Duration, hosts ...int) *list {
 	l := new(list)
-	l.record(addrs(hosts...), nil, askedAt, settleFactor*time.Second)
+	l.record(addrs(hosts...), nil, askedAt, 2*time.Second)
 	return l
 }
 
@@ -140,7 +140,7 @@ func (in *testInstance) invite(id uint64, leader *report.Report) *fakeReplica {
 
 // offer proposes c to the instance, as a founder that has judged the given report of it.
 func (in *testInstance) offer(c *report.Cluster, judged *report.Report) error {
-	ctx, cancel := in.Clock.WithTimeout(in.Ctx, stuckFactor*in.unit())
+	ctx, cancel := in.Clock.WithTimeout(in.Ctx, in.times.Stuck)
 	defer cancel()
 	_, err := in.accept(ctx, &report.Proposal{Cluster: c, Instance: judged.Instance, Revision: judged.Revision})
 	return err

@@ -62,7 +62,7 @@ func (in *Instance) Foundings() (count uint64, founded time.Time) {
 // hasLeaderLocked reports whether the instance is in contact with a leader, through its replica or through reports.
 func (in *Instance) hasLeaderLocked() bool {
 	f := &in.following
-	if f.leader == "" || in.Uptime()-f.quorumAt > in.unit()*3/2+in.Scheduling.Slack(raft.GoroutineWakeupsPerRead) {
+	if f.leader == "" || in.Uptime()-f.quorumAt > in.times.ReportDue+in.Scheduling.Slack(raft.GoroutineWakeupsPerRead) {
 		return false
 	}
 	c := in.contacts[f.leader]
@@ -134,7 +134,7 @@ func (in *Instance) deniesQuorumLocked(leader string, r *report.Report) bool {
 		return own == nil || !own.Quorum
 	}
 	c := in.contacts[leader]
-	return r.Address != leader && c != nil && c.report != nil && !c.report.HasQuorum() && in.Uptime()-c.heardAt < in.unit()/2
+	return r.Address != leader && c != nil && c.report != nil && !c.report.HasQuorum() && in.Uptime()-c.heardAt < in.times.Response
 }
 
 // maybeAdoptLocked follows the cluster in r if that takes precedence over the instance's own, and reports whether it did.
@@ -143,7 +143,7 @@ func (in *Instance) maybeAdoptLocked(r *report.Report, listsUs bool) bool {
 	if !r.HasQuorum() || r.Groups != in.cfg.Engine.Groups || r.Cluster.ID == in.replaced || f.cluster != nil && !r.Running() {
 		return false
 	}
-	isMerge := f.ran && f.quiet(in.Uptime()) < stuckFactor*in.unit()
+	isMerge := f.ran && f.quiet(in.Uptime()) < in.times.Stuck
 	if !in.listsAllowLocked(r, listsUs, isMerge) {
 		return false
 	}

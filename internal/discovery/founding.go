@@ -25,7 +25,7 @@ import (
 func (in *Instance) founderLocked() string {
 	// While instances come and go, one that shares its answer is old, and so likelier to outlast the grace period. The
 	// lowest address first tells them of each other.
-	if l := &in.list; l.has(l.sharedBy) && l.settled(in.unit()) {
+	if l := &in.list; l.has(l.sharedBy) && l.settled(in.times.Unit) {
 		return l.sharedBy
 	}
 	for _, address := range in.list.addresses {
@@ -52,7 +52,7 @@ func (in *Instance) defersFoundingLocked() bool {
 	for _, address := range without(first, []string{in.address}) {
 		r := in.reportFromLocked(address)
 		canFound := r != nil && !r.CannotFound && r.ChecksRivals() // a founder of release 6691710f lacks several safeguards
-		if canFound && in.uptimeOfLocked(r)-in.Uptime() > settleFactor*in.unit() {
+		if canFound && in.uptimeOfLocked(r)-in.Uptime() > in.times.Settle {
 			return true
 		}
 	}
@@ -66,7 +66,7 @@ func (in *Instance) isFounderLocked() bool {
 
 // obstacleLocked says why this instance would not agree to a new cluster, or "" if it would.
 func (in *Instance) obstacleLocked() string {
-	l, f, settle := &in.list, &in.following, settleFactor*in.unit()
+	l, f, settle := &in.list, &in.following, in.times.Settle
 	switch {
 	case in.leaving:
 		return "it is shutting down"
@@ -118,7 +118,7 @@ func (in *Instance) maybeFoundLocked() {
 	case own.CannotFound:
 		in.waiting = health.Advise(fmt.Sprintf("%s cannot host a replica: %v", own.Name(), in.hostErr), health.DirAdvice)
 	default:
-		in.waiting = judge(reports, stuckFactor*in.unit())
+		in.waiting = judge(reports, in.times.Stuck)
 	}
 	if in.waiting != "" {
 		return
@@ -148,7 +148,7 @@ func (in *Instance) followProposedLocked(c *report.Cluster) {
 // found proposes c to the other instances, and starts its first replica if all accept. ctx ends if this instance gives
 // c up.
 func (in *Instance) found(ctx context.Context, c *report.Cluster, others []*report.Report, clockOffset time.Duration) {
-	proposing, cancel := in.Clock.WithTimeout(ctx, stuckFactor*in.unit())
+	proposing, cancel := in.Clock.WithTimeout(ctx, in.times.Stuck)
 	defer cancel()
 	carryovers := make([]*backup.Carryover, 1+len(others))
 	var all errgroup.Group

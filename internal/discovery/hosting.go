@@ -23,12 +23,6 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// How long an instance hosts no replica after one has failed, in units of peer.BaseTimeout. Each attempt uses up an ID.
-const (
-	minHostBackoffFactor = 5
-	maxHostBackoffFactor = 300
-)
-
 var errAbandoned = errors.New("quorumlock: the cluster was given up")
 
 // A Replica is the node that runs a hosted replica.
@@ -239,21 +233,21 @@ func (in *Instance) watch(h *hosted, r Replica) error {
 		}
 		if !state.Quorum || state.Leader != h.id {
 			led = nil
-		} else if led == nil || state.Ready && led.LowestToken().IsZero() || in.Uptime()-summaryAt >= in.unit()*7/16 {
+		} else if led == nil || state.Ready && led.LowestToken().IsZero() || in.Uptime()-summaryAt >= in.times.AlmostUnit/2 {
 			status, _ := r.Status()
 			led, summaryAt = report.Summarize(status), in.Uptime()
 		}
 		in.updateState(h, state, led)
-		interval := in.unit() / 8
+		interval := in.times.ReplicaPoll
 		if !state.Ready && h.cluster.Version > 0 { // the leader waits for it
-			interval /= 4
+			interval = in.times.CatchUpPoll
 		} else if state.Quorum {
 			interval = in.schedule.Until(max(interval, steadyFor))
 		}
 		if in.Sleep(interval, h.ctx.Done(), r.Stopped(), changed); h.ctx.Err() != nil {
 			return context.Cause(h.ctx)
 		}
-		if in.Uptime()-checkedAt >= in.unit()*15/16 {
+		if in.Uptime()-checkedAt >= in.times.AlmostUnit {
 			if err := in.dir.checkReplica(); err != nil {
 				return err
 			}

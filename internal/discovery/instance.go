@@ -22,15 +22,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// Durations, as multiples of peer.BaseTimeout.
-const (
-	// settleFactor is how long the list must be unchanged, and no quorum reported, before a cluster is founded.
-	settleFactor = 2
-	// stuckFactor is how long to wait for something that should take a moment: for voters that all answer to elect a
-	// leader, for the answers to a proposal, and for a vote to be handed over.
-	stuckFactor = 30
-)
-
 // Config configures an Instance.
 type Config struct {
 	Process  proc.Config
@@ -54,6 +45,7 @@ type Config struct {
 type Instance struct {
 	*proc.Env
 	cfg       Config
+	times     timing.Times
 	id        string
 	names     hostnames
 	dir       *directory
@@ -121,14 +113,15 @@ func New(cfg Config) (*Instance, error) {
 		Env: proc.New(cfg.Process), cfg: cfg, id: rand.Text(), contacts: make(map[string]*contact), sightings: make(sightings), promises: make(promises),
 		wake: make(chan struct{}, 1), replan: make(chan struct{}, 1), joined: make(chan struct{}),
 	}
+	in.times = timing.Derive(in.Env)
 	in.list.rooted, in.clocks.compared = make(map[string]bool), make(chan struct{})
 	hostname, _ := os.Hostname() // without one, the address names the instance
 	in.label.Host, in.names.byAddress = cmp.Or(cfg.Engine.Host, hostname), make(map[string]report.Label)
 	in.tableTimeout.MaxFactor = 4 // a page has other reads to make
-	in.list.maxAge = in.Discovery.AnswerAge
+	in.list.maxAge = in.times.AnswerAge
 	in.cfg.Engine.Schedule = &in.schedule
 	in.lookUpAsListed()
-	in.hostBackoff = backoff.Exponential{Min: minHostBackoffFactor * in.unit(), Max: maxHostBackoffFactor * in.unit()}
+	in.hostBackoff = backoff.Exponential{Min: in.times.MinHostBackoff, Max: in.times.MaxHostBackoff}
 	err := in.readBackup()
 	if err == nil {
 		in.dir, err = openDirectory(cfg.Engine.Dir)
@@ -158,7 +151,7 @@ func (in *Instance) Start() {
 
 // unit returns the duration from which the instance derives its intervals and timeouts.
 func (in *Instance) unit() time.Duration {
-	return max(in.ElectionTimeout, cmp.Or(in.Discovery.Unit, peer.BaseTimeout(0)))
+	return in.times.Unit
 }
 
 // sleepAtLeast sleeps for d or until wake is ready, but at least for minPause. It reports whether the instance still runs.

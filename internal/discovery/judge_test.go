@@ -50,7 +50,7 @@ func TestVotersGetTheirTimeAfterAnOutage(t *testing.T) {
 		time.Sleep(time.Minute)
 		a.settle(1, 2)
 		b.settle(1, 2)
-		for range stuckFactor {
+		for range a.times.Stuck / time.Second {
 			a.ask(2)
 			a.requireWaits("2 of 3 voters respond")
 			time.Sleep(time.Second)

@@ -32,7 +32,7 @@ type leadership struct {
 // planLoop changes the members whenever this instance's replica leads.
 func (in *Instance) planLoop() {
 	var l *leadership
-	for interval := in.unit(); in.Sleep(interval, in.replan); {
+	for interval := in.times.Unit; in.Sleep(interval, in.replan); {
 		in.mu.Lock()
 		h, state := in.hosted, in.replicaStateLocked()
 		switch {
@@ -42,10 +42,10 @@ func (in *Instance) planLoop() {
 			l = &leadership{in: in, hosted: h, replica: h.replica, since: in.Uptime(), settledAt: in.Uptime()}
 		}
 		in.mu.Unlock()
-		if interval = in.unit(); l != nil {
+		if interval = in.times.Unit; l != nil {
 			interval = l.round()
 		}
-		if interval == in.unit() { // nothing is in progress
+		if interval == in.times.Unit { // nothing is in progress
 			interval = in.schedule.Until(interval)
 		}
 	}
@@ -54,16 +54,16 @@ func (in *Instance) planLoop() {
 // round reads and announces the members, takes one step if any is due, and returns the time until the next round.
 func (l *leadership) round() time.Duration {
 	in := l.in
-	attempt, start := l.timeout.Begin(2*in.UnreachableTimeout()), in.Uptime()
+	attempt, start := l.timeout.Begin(in.times.Patience), in.Uptime()
 	ctx, cancel := in.Clock.WithTimeout(l.hosted.ctx, attempt.TimeLimit+in.Scheduling.Slack(raft.GoroutineWakeupsPerHandshake))
 	defer cancel()
 	memberships, err := l.announceMembers(ctx)
 	if err != nil || l.replica.RaftState().Leader != l.hosted.id { // it may just have handed over the leadership
-		return in.unit() / 4
+		return in.times.Round
 	}
 	s, ok := l.situation(memberships, l.replica.Voters())
 	if !ok {
-		return in.unit()
+		return in.times.Unit
 	}
 	l.announceRoles(s.roles())
 	for _, step := range s.plan() {
@@ -71,21 +71,21 @@ func (l *leadership) round() time.Duration {
 		if attempt.End(in.Uptime()-start, err == nil); err == nil {
 			l.failing.reset()
 			l.replica.Roster().ForgetRemoved(memberships)
-			return in.unit() / 100
+			return in.times.MinPause
 		}
 		l.logFailure(step, err)
 	}
 	if err != nil {
-		return in.unit() / 4
+		return in.times.Round
 	}
 	l.failing.reset()
 	switch {
 	case s.members.has(func(m instanceInfo) bool { return !m.caughtUp || m.leaving || m.retiring }):
-		return in.unit() / 20
+		return in.times.HandoverPoll
 	case s.isUnsettled() || len(s.staying()) < len(s.members):
-		return in.unit() / 4
+		return in.times.Round
 	}
-	return in.unit()
+	return in.times.Unit
 }
 
 // announceRoles puts r into this instance's reports, and sends one to the members if r is news.
@@ -152,7 +152,7 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 		info.ended = info.ended || slices.ContainsFunc(memberships, func(group raft.Membership) bool { return group.Removed[m.ID] })
 		if info.leaving {
 			leavingSince[m.ID] = cmp.Or(l.leavingSince[m.ID], in.Uptime())
-			info.overdue = info.overdue || in.Uptime()-leavingSince[m.ID] > 2*in.UnreachableTimeout()
+			info.overdue = info.overdue || in.Uptime()-leavingSince[m.ID] > in.times.Patience
 		}
 		if !m.Voting && (l.promotedAt[m.ID] != 0 || slices.ContainsFunc(memberships, func(group raft.Membership) bool { return group.IsVoter(m.ID) })) {
 			promotedAt[m.ID] = cmp.Or(l.promotedAt[m.ID], in.Uptime())
@@ -187,7 +187,7 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 		l.settledAt = in.Uptime()
 	}
 	s.recentVoters = in.following.recentVoters(in.Uptime())
-	s.overdue = in.Uptime()-l.settledAt > 2*in.UnreachableTimeout()
+	s.overdue = in.Uptime()-l.settledAt > in.times.Patience
 	return s, true
 }
 

@@ -170,7 +170,7 @@ func (in *Instance) listLoop() {
 			return
 		}
 		for polls, due := 1, false; !due; polls++ {
-			wait := in.unit() / 2
+			wait := in.times.ListPoll
 			if isSteady { // otherwise the list might need another answer to settle
 				wait = in.schedule.Until(wait)
 			}
@@ -188,7 +188,7 @@ func (in *Instance) listLoop() {
 func (in *Instance) recordAnswer(addresses []string, err error, askedAt time.Duration) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.list.record(addresses, err, askedAt, settleFactor*in.unit()) {
+	if in.list.record(addresses, err, askedAt, in.times.Settle) {
 		in.revision++
 		in.signalLocked()
 	}
@@ -208,8 +208,7 @@ func (in *Instance) recordAnswer(addresses []string, err error, askedAt time.Dur
 // discover calls Discover once. The call runs in a goroutine that Close does not wait for, since it is the program's
 // code. If it outlasts its context, the list counts as failing until it returns.
 func (in *Instance) discover(timeout *raft.Timeout) ([]string, error) {
-	const initialTimeoutFactor = 4
-	attempt, start := timeout.Begin(initialTimeoutFactor*in.unit()), in.Uptime()
+	attempt, start := timeout.Begin(in.times.FirstLookup), in.Uptime()
 	ctx, cancel := in.Clock.WithTimeout(in.Ctx, attempt.TimeLimit)
 	defer cancel()
 	var answer []string

@@ -165,7 +165,7 @@ func (in *Instance) resolve(lookup lookupFunc, address string) []netip.Addr {
 	if lookup == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(in.Ctx, stuckFactor*in.unit())
+	ctx, cancel := context.WithTimeout(in.Ctx, in.times.Stuck)
 	defer cancel()
 	ips, _ := lookup(ctx, host)
 	return ips

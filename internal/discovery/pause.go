@@ -35,7 +35,7 @@ func (in *Instance) MayServe() bool { return int64(in.LeaseClock()) < in.pause.s
 // checkPauseLocked lets the hosted replica serve for a little less than the shortest grace period, unless the process
 // was paused for that long and has not ruled out a successor yet.
 func (in *Instance) checkPauseLocked() {
-	p, now, limit := &in.pause, in.LeaseClock(), in.MaxRemoteTTL()-in.unit()
+	p, now, limit := &in.pause, in.LeaseClock(), in.times.MaxPause
 	if now-p.checkedAt >= limit {
 		p.resumedAt, in.absentAt, in.list.mayBeBehind = in.Uptime(), in.Uptime(), true
 	}

@@ -79,7 +79,7 @@ func (in *Instance) recordLoop() {
 		if err := in.writeRecord(); err != nil {
 			problem = err.Error()
 		}
-		failure.update(in.Env, "a restart of this process would start empty", problem)
+		failure.update(in, "a restart of this process would start empty", problem)
 		if !in.sleepAtLeast(timing.RecordPause, in.schedule.Until(timing.RecordInterval), changed) {
 			return
 		}
@@ -144,14 +144,14 @@ func (in *Instance) replicaRecordLocked() *replicaRecord {
 		LeaseClock: in.LeaseClock(), Clock: in.Clock.Now().UnixMilli(),
 	}
 	ranFor := in.Uptime() - f.since
-	lacksOnlyQuorum := len(h.state.Voters) > 0 && !h.state.Quorum && ranFor > in.UnreachableTimeout() // it has loaded its snapshot
+	lacksOnlyQuorum := len(h.state.Voters) > 0 && !h.state.Quorum && ranFor > in.times.Unreachable // it has loaded its snapshot
 	switch {
 	case h.reopening != nil:
 		r.Manifest = h.reopening.Manifest
 		r.Opening = h.reopening.flag
 	case h.manifest == "":
 		return nil
-	case h.state.Ready || lacksOnlyQuorum || ranFor > stuckFactor*in.unit():
+	case h.state.Ready || lacksOnlyQuorum || ranFor > in.times.Stuck:
 		h.attempts = 0
 	}
 	if h.attempts > 0 {

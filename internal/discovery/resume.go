@@ -31,9 +31,6 @@ type resumption struct {
 	listedAt   time.Duration // the uptime from which it could ask the listed addresses, or 0
 }
 
-// shortGap returns a time in which no founding grants anything. It is the shortest grace period, less a margin for drift.
-func (in *Instance) shortGap() time.Duration { return in.Discovery.MinGrace() * 4 / 5 }
-
 // gap returns the time since the replica last ran. The wall clock also counts while a virtual machine is frozen.
 func (in *Instance) gap(r *replicaRecord) time.Duration {
 	return max((in.LeaseClock() - r.LeaseClock).Abs(), in.Clock.Since(time.UnixMilli(r.Clock)))
@@ -45,7 +42,7 @@ func (in *Instance) resumeTargetsLocked() (targets []string) {
 	switch {
 	case p == nil:
 		return nil
-	case in.gap(p.replicaRecord) < in.shortGap(), in.doubtStaysListedLocked(p) == "":
+	case in.gap(p.replicaRecord) < in.times.ShortGap, in.doubtStaysListedLocked(p) == "":
 		return in.list.addresses
 	}
 	for _, m := range p.Cluster.Members {
@@ -68,7 +65,7 @@ func (in *Instance) awaitsProofLocked(r *report.Report) bool {
 		return false
 	}
 	if p.adoptAfter == 0 {
-		p.adoptAfter = in.Uptime() + settleFactor*in.unit()
+		p.adoptAfter = in.Uptime() + in.times.Settle
 	}
 	return in.Uptime() < p.adoptAfter
 }
@@ -170,9 +167,9 @@ func (in *Instance) hasWitnessLocked(p *resumption) bool {
 func (in *Instance) isGapShortLocked(p *resumption) bool {
 	l := &in.list
 	switch {
-	case in.gap(p.replicaRecord) >= in.shortGap(), in.omissionLocked(in.possibleFoundersLocked()) != "":
+	case in.gap(p.replicaRecord) >= in.times.ShortGap, in.omissionLocked(in.possibleFoundersLocked()) != "":
 		return false
-	case l.digest != p.List && !l.settled(settleFactor*in.unit()/2): // one answer may be a sample
+	case l.digest != p.List && !l.settled(in.times.Settle/2): // one answer may be a sample
 		return false
 	case in.cfg.Engine.Restore != "": // all may have been restarted to restore it
 		return false

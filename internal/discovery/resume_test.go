@@ -238,7 +238,7 @@ func TestRulesOfAWitness(t *testing.T) {
 		a.answer(1, 3)
 		for _, isResuming := range []bool{true, false} { // it then joins anew
 			a.observe(&report.Message{Report: a.leader, ListsYou: true, Promise: &report.Promise{Instance: a.id, Following: time.Second}})
-			time.Sleep(settleFactor * time.Second)
+			time.Sleep(a.times.Settle)
 			require.Equal(t, isResuming, a.report().Resuming)
 			require.Empty(t, a.opened)
 		}

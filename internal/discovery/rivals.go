@@ -82,7 +82,7 @@ func (in *Instance) findReportLocked(match func(*report.Report) bool) (found *re
 
 // showsRivalLocked reports whether the sender of r is in contact with a running cluster other than this instance's.
 func (in *Instance) showsRivalLocked(r *report.Report) bool {
-	inContact := r.Running() || r.Cluster != nil && r.Cluster.Version > 0 && r.Quiet < settleFactor*in.unit()
+	inContact := r.Running() || r.Cluster != nil && r.Cluster.Version > 0 && r.Quiet < in.times.Settle
 	return inContact && !r.Follows(in.following.cluster)
 }
 
@@ -133,7 +133,7 @@ func (in *Instance) mayBeListedLocked(address string) bool {
 func (in *Instance) delistedLocked() []string {
 	return slices.DeleteFunc(slices.Collect(maps.Keys(in.list.lastNamed)), func(address string) bool {
 		c := in.contacts[address]
-		return in.list.has(address) || c != nil && c.err != nil && in.Uptime()-c.calledAt < in.unit()
+		return in.list.has(address) || c != nil && c.err != nil && in.Uptime()-c.calledAt < in.times.Unit
 	})
 }
 

@@ -9,19 +9,14 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
-	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
 // A rollout waits for the probe of a new instance, and a founding waits for silent addresses that only the rollout can
 // remove. This file lets the probe pass then. No founding or grant depends on it.
 
-const (
-	// noticeFactor is how long instances take to read a new list and reach each other, as a multiple of peer.BaseTimeout.
-	noticeFactor = 5
-	// maxFirstTries bounds the addresses that one round tries for the first time.
-	maxFirstTries = 16
-)
+// maxFirstTries bounds the addresses that one round tries for the first time.
+const maxFirstTries = 16
 
 // An outcome is what an exchange has shown of an address.
 type outcome int
@@ -42,10 +37,6 @@ type rollout struct {
 	holdUntil time.Duration      // the end of the wait since the last sign of a quorum or a mismatch
 	stalled   bool               // see message
 }
-
-// rolloutWait returns how long only silent addresses must block a founding. By then the list has dropped those that had
-// ended, and the leader of a running cluster has found this instance in its own list and called it.
-func (in *Instance) rolloutWait() time.Duration { return timing.MaxAnswerAge + noticeFactor*in.unit() }
 
 // ProbeRollout takes in whether a probe has found the instance ready. It says why the probe should pass although the
 // instance is not, or returns "".
@@ -73,7 +64,7 @@ func (in *Instance) ProbeRollout(isReady bool) string {
 // rolloutLoop tries the listed addresses until a probe finds the instance ready. It cannot leave that to the founder,
 // which may be silent or of an earlier release.
 func (in *Instance) rolloutLoop() {
-	for isWaiting := true; isWaiting && in.Sleep(in.unit()); {
+	for isWaiting := true; isWaiting && in.Sleep(in.times.Unit); {
 		in.mu.Lock()
 		if isWaiting = in.rollout.outcomes != nil; isWaiting && !in.hasLeaderLocked() && in.listProblemLocked() == "" {
 			in.tryListedLocked()
@@ -86,7 +77,7 @@ func (in *Instance) rolloutLoop() {
 // tryListedLocked tries the addresses that are new, and one other in turn, so that a long wait causes little traffic.
 func (in *Instance) tryListedLocked() {
 	ro, listed := &in.rollout, in.list.addresses
-	ro.passAt = cmp.Or(ro.passAt, in.Uptime()+in.rolloutWait())
+	ro.passAt = cmp.Or(ro.passAt, in.Uptime()+in.times.RolloutWait)
 	maps.DeleteFunc(ro.outcomes, func(address string, _ outcome) bool { return !in.list.has(address) })
 	own, _ := slices.BinarySearch(listed, in.address) // so that the instances try different addresses
 	ro.turn++
@@ -104,7 +95,7 @@ func (in *Instance) checkRolloutLocked() (silent []string) {
 	wasStalled := ro.stalled
 	ro.stalled = false
 	switch {
-	case ro.passAt == 0, now < max(ro.passAt, ro.holdUntil), f.cluster != nil && f.quiet(now) < in.rolloutWait():
+	case ro.passAt == 0, now < max(ro.passAt, ro.holdUntil), f.cluster != nil && f.quiet(now) < in.times.RolloutWait:
 		return nil
 	case in.leaving, in.hostErr != nil, in.listProblemLocked() != "":
 		return nil
@@ -161,13 +152,13 @@ func (in *Instance) noteMessage(address string, m *report.Message) {
 	}
 	switch {
 	case r.HasQuorum():
-		ro.holdUntil = now + in.rolloutWait()
-	case m.Stalled || r.Cluster != nil && r.Quiet >= in.rolloutWait():
+		ro.holdUntil = now + in.times.RolloutWait
+	case m.Stalled || r.Cluster != nil && r.Quiet >= in.times.RolloutWait:
 		if ro.outcomes != nil && in.list.has(address) { // the sender has waited already
 			ro.passAt = now
 		}
-	case r.Cluster != nil && r.Uptime-r.Quiet > noticeFactor*in.unit(): // Quiet also begins anew at each start of a crash loop
-		ro.holdUntil = max(ro.holdUntil, now-r.Quiet+in.rolloutWait())
+	case r.Cluster != nil && r.Uptime-r.Quiet > in.times.Notice: // Quiet also begins anew at each start of a crash loop
+		ro.holdUntil = max(ro.holdUntil, now-r.Quiet+in.times.RolloutWait)
 	}
 }
 
@@ -181,7 +172,7 @@ func (in *Instance) noteOutcomeLocked(address string, o outcome) {
 		return
 	}
 	if o == outcomeMismatch || ro.outcomes[address] == outcomeMismatch { // that process may only be restarting
-		ro.holdUntil = in.Uptime() + in.rolloutWait()
+		ro.holdUntil = in.Uptime() + in.times.RolloutWait
 	}
 	ro.outcomes[address] = o
 }

@@ -4,15 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
-
-// recordTimeout bounds how long Shutdown waits for the last write of the record.
-const recordTimeout = time.Second
 
 // Shutdown has the leader remove this instance's replica, after finding a substitute if there is one, and then closes the
 // instance.
@@ -23,7 +19,7 @@ func (in *Instance) Shutdown(ctx context.Context) error {
 		defer close(recorded)
 		_ = in.writeRecord()
 	})
-	in.Sleep(recordTimeout, recorded, ctx.Done())
+	in.Sleep(timing.RecordInterval, recorded, ctx.Done())
 	closed := make(chan error, 1)
 	go func() { closed <- in.Close() }()
 	select {
@@ -75,10 +71,10 @@ func (in *Instance) handOverVote(ctx context.Context) error {
 			return nil
 		case ctx.Err() != nil:
 			return errs.WithContext(errVoteKept, ctx.Err())
-		case in.Uptime()-start > stuckFactor*in.unit():
+		case in.Uptime()-start > in.times.Stuck:
 			return errVoteKept
 		}
-		in.Sleep(in.unit()/20, h.done, ctx.Done())
+		in.Sleep(in.times.HandoverPoll, h.done, ctx.Done())
 	}
 	return nil
 }

@@ -103,8 +103,8 @@ func (in *Instance) reassessVotersLocked(h *locktype.Health) {
 func (in *Instance) observationLocked() *health.Instance {
 	f, now := &in.following, in.Uptime()
 	o := &health.Instance{
-		Grace: in.cfg.Grace, ListAge: timing.MaxAnswerAge, Proposed: f.cluster != nil && f.quiet(now) < settleFactor*in.unit(), Ran: f.ran,
-		FollowedFor: now - f.since, Silence: now - f.quorumAt, Slack: in.silenceLimit() - in.UnreachableTimeout(),
+		Grace: in.cfg.Grace, ListAge: timing.MaxAnswerAge, Proposed: f.cluster != nil && f.quiet(now) < in.times.Settle, Ran: f.ran,
+		FollowedFor: now - f.since, Silence: now - f.quorumAt, Slack: in.silenceLimit() - in.times.Unreachable,
 		Joined: proc.IsClosed(in.joined), Hosting: in.hosted != nil, HostErr: in.hostErr, Alone: in.listsOnlyItselfLocked(),
 	}
 	switch {

@@ -83,7 +83,7 @@ func (in *Instance) staysListedObstacleLocked(p *resumption) string {
 		c := in.contacts[address]
 		return address != in.address && (c == nil || c.triedAt == 0)
 	}
-	patience := in.unit()/2 + in.Scheduling.Slack(raft.GoroutineWakeupsPerHandshake) // a dead machine never answers
+	patience := in.times.Response + in.Scheduling.Slack(raft.GoroutineWakeupsPerHandshake) // a dead machine never answers
 	if in.Uptime()-p.listedAt < patience && slices.ContainsFunc(in.list.addresses, isPending) {
 		return "the other instances have had no time to answer"
 	}

@@ -60,7 +60,7 @@ func TestStaysListedGivesTheOthersTimeToAnswer(t *testing.T) {
 			a.maybeResumeLocked()
 			a.mu.Unlock()
 			require.Equal(t, waits, a.report().Resuming)
-			time.Sleep(a.unit() / 2)
+			time.Sleep(a.times.Response)
 			synctest.Wait()
 		}
 		require.Len(t, a.opened, 1)

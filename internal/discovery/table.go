@@ -61,7 +61,7 @@ func (in *Instance) leaderRows(ctx context.Context) (rows []report.Row) {
 	if !found || ctx.Err() != nil {
 		return nil
 	}
-	attempt, start := in.tableTimeout.Begin(in.unit()), in.Uptime()
+	attempt, start := in.tableTimeout.Begin(in.times.Unit), in.Uptime()
 	defer func() { attempt.End(in.Uptime()-start, rows != nil) }()
 	ctx, cancel := in.Clock.WithTimeout(ctx, attempt.TimeLimit)
 	defer cancel()

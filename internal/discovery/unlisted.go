@@ -21,7 +21,7 @@ func (in *Instance) askForLaterAnswer() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.startExchangeLocked(in.searchLocked())
-	if in.findReportLocked(func(r *report.Report) bool { return r.Quiet >= settleFactor*in.unit() }) != nil {
+	if in.findReportLocked(func(r *report.Report) bool { return r.Quiet >= in.times.Settle }) != nil {
 		for _, address := range in.list.addresses[:min(maxAsked, len(in.list.addresses))] { // the founder is among the first
 			in.startExchangeLocked(address)
 		}

@@ -7,7 +7,13 @@
 // rely on it, so it must not change.
 package timing
 
-import "time"
+import (
+	"cmp"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+)
 
 // The discovery list.
 const (
@@ -68,3 +74,89 @@ const (
 	// MaxLogRepeat is the longest time between two lines about the same wait, so that a recent part of the log has one.
 	MaxLogRepeat = 10 * time.Minute
 )
+
+// Times has the durations that follow the election timeout. [Derive] says how.
+type Times struct {
+	// Unit is the election timeout, but at least a second outside locktest. A steady instance reports once in each Unit.
+	Unit time.Duration
+
+	// AnswerAge is MaxAnswerAge, except in locktest, whose list has no cache. Safety.
+	AnswerAge time.Duration
+	// ShortGap is a time in which no new cluster grants anything: the shortest grace period, less a margin for drift. Safety.
+	ShortGap time.Duration
+	// MaxPause is how long a process may be paused and then go on serving. A new cluster is still in its grace period then,
+	// and has a Unit to hear of the old cluster. Safety.
+	MaxPause time.Duration
+
+	// Response is how long a running instance normally takes to respond. It ends no request.
+	Response time.Duration
+	// ReportDue is the time after which the next report of a steady instance is late.
+	ReportDue time.Duration
+	// Settle is how long the list must be unchanged, and no quorum reported, before a cluster is founded.
+	Settle time.Duration
+	// FirstLookup is the timeout of the first call of Discover. It grows while the calls take longer.
+	FirstLookup time.Duration
+	// Notice is how long instances take to read a new list and reach each other.
+	Notice time.Duration
+	// Unreachable is the silence after which an instance counts as unreachable, on a machine that is not overloaded.
+	Unreachable time.Duration
+	// Patience is how long the leader waits for a better choice of voters, and how long an idle contact is kept. By then, a
+	// silent instance has counted as unreachable for a while.
+	Patience time.Duration
+	// Stuck is how long to wait for something that should take a moment: for voters that all respond to elect a leader, for
+	// the responses to a proposal, and for a vote to be handed over.
+	Stuck time.Duration
+	// RolloutWait is how long only silent addresses must block a founding before a probe passes. By then the list has dropped
+	// the instances that had ended, and the leader of a running cluster has called this instance.
+	RolloutWait time.Duration
+	// MinHostBackoff and MaxHostBackoff bound how long an instance hosts no replica after one has failed. Each attempt uses up
+	// a replica ID.
+	MinHostBackoff, MaxHostBackoff time.Duration
+	// MinLogRepeat is the shortest time between two lines about the same wait. It is longer than a founding takes.
+	MinLogRepeat time.Duration
+
+	// The intervals of the loops. A poll is the more frequent, the less it costs and the more urgently somebody waits for it.
+	AlmostUnit   time.Duration // lets a loop act once in each Unit, although its timer may fire a little early
+	ListPoll     time.Duration // between two calls of Discover, while instances wait for the list
+	Round        time.Duration // between two rounds of reports, or two attempts of the leader, while something changes
+	ReplicaPoll  time.Duration // between two looks at the hosted replica
+	HandoverPoll time.Duration // between two looks at the members during a handover, for which the leader needs a quorum
+	CatchUpPoll  time.Duration // replaces ReplicaPoll while the leader waits for the replica to catch up
+	MinPause     time.Duration // keeps reports that contradict each other from causing a busy loop
+}
+
+// Derive returns the durations of an instance.
+func Derive(e *proc.Env) Times {
+	unit := max(e.ElectionTimeout, cmp.Or(e.Discovery.Unit, peer.BaseTimeout(0)))
+	response := unit / 2
+	notice := 5 * unit
+	unreachable := e.UnreachableTimeout()
+	return Times{
+		Unit: unit,
+
+		AnswerAge: cmp.Or(e.Discovery.AnswerAge, MaxAnswerAge),
+		ShortGap:  e.Discovery.MinGrace() * 4 / 5,
+		MaxPause:  e.MaxRemoteTTL() - unit,
+
+		Response:       response,
+		ReportDue:      unit + response,
+		Settle:         2 * unit,
+		FirstLookup:    4 * unit,
+		Notice:         notice,
+		Unreachable:    unreachable,
+		Patience:       2 * unreachable,
+		Stuck:          30 * unit,
+		RolloutWait:    MaxAnswerAge + notice,
+		MinHostBackoff: 5 * unit,
+		MaxHostBackoff: 300 * unit,
+		MinLogRepeat:   5 * unreachable,
+
+		AlmostUnit:   unit * 7 / 8,
+		ListPoll:     unit / 2,
+		Round:        unit / 4,
+		ReplicaPoll:  unit / 8,
+		HandoverPoll: unit / 20,
+		CatchUpPoll:  unit / 32,
+		MinPause:     unit / 100,
+	}
+}
