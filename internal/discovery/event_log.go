@@ -22,8 +22,8 @@ func (l *leadership) logVoterChanges(before, after *report.Cluster) {
 			continue
 		}
 		why := "the previous leader or an operator has removed it"
-		if l.lastRemoval.id == m.ID {
-			why = l.lastRemoval.reason
+		if l.lastRemoval.ID == m.ID {
+			why = l.lastRemoval.Reason
 		}
 		in.Log.Info("voter removed", "instance", in.NameOfReplica(m.ID), "why", why, "voters", len(newVoters), "replica", m.ID)
 	}
@@ -35,8 +35,8 @@ func (l *leadership) logVoterChanges(before, after *report.Cluster) {
 }
 
 // whyRetired says for the log why a voter that still runs gives up its vote.
-func (m instanceInfo) whyRetired() string {
-	if m.leaving {
+func (m InstanceInfo) whyRetired() string {
+	if m.Leaving {
 		return "it is shutting down"
 	}
 	return "its vote is not needed"
@@ -44,14 +44,14 @@ func (m instanceInfo) whyRetired() string {
 
 // logFailure logs a step that has failed. A step often fails until a new replica has caught up, so only failures that
 // persist are logged above Debug.
-func (l *leadership) logFailure(s step, err error) {
+func (l *leadership) logFailure(s Step, err error) {
 	in := l.in
 	level, isDue := l.failing.advance(in)
 	if !isDue {
 		level = slog.LevelDebug
 	}
 	in.Log.Log(in.Ctx, level, "a change of the members has failed: trying again",
-		"replica", s.id, "address", s.address, "instance", in.nameOf(s.address), "err", err)
+		"replica", s.ID, "address", s.Address, "instance", in.nameOf(s.Address), "err", err)
 }
 
 // logNotResuming logs that the replica of the former process is discarded. That can cost the cluster its quorum, unless the

@@ -30,7 +30,7 @@ type following struct {
 	quorumAt time.Duration // when a replica last reported a quorum
 	since    time.Duration // when the instance began to follow the cluster
 
-	hadVotersAt [maxReplicas + 1]time.Duration // by their number, when it last had that many; any instance may lead next
+	hadVotersAt [MaxReplicas + 1]time.Duration // by their number, when it last had that many; any instance may lead next
 
 	foundings uint64 // see locktype.Stats; includes earlier clusters
 }
@@ -38,7 +38,7 @@ type following struct {
 // quiet returns for how long the cluster has had its chance to report a quorum, and has not.
 func (f *following) quiet(now time.Duration) time.Duration { return now - max(f.quorumAt, f.since) }
 
-// recentVoters returns the highest number of voters that the cluster has had within timing.ProvenAge.
+// RecentVoters returns the highest number of voters that the cluster has had within timing.ProvenAge.
 func (f *following) recentVoters(now time.Duration) int {
 	most := len(f.cluster.Voters())
 	for voters, at := range f.hadVotersAt {
@@ -119,7 +119,7 @@ func (in *Instance) learnRoleLocked(r *report.Report, listsUs bool) {
 	}
 	voters := f.cluster.Voters()
 	isMember := h != nil && (voters[h.id] == in.address || slices.Contains(announced.NonVoters, h.id))
-	isSubstitute := isFromLeader && listsUs && len(voters)+len(announced.NonVoters) >= maxReplicas
+	isSubstitute := isFromLeader && listsUs && len(voters)+len(announced.NonVoters) >= MaxReplicas
 	cannotVote := in.observed.level() > in.MaxLevel // waiting for a vote would block the rollback of a release
 	if f.ran && (isMember || isSubstitute || cannotVote) && !proc.IsClosed(in.joined) {
 		close(in.joined)
@@ -212,7 +212,7 @@ func (in *Instance) followLocked(c *report.Cluster) {
 
 // setClusterLocked records the members of the cluster that the instance follows.
 func (in *Instance) setClusterLocked(c *report.Cluster) {
-	in.following.hadVotersAt[min(len(in.following.cluster.Voters()), maxReplicas)] = in.Uptime()
+	in.following.hadVotersAt[min(len(in.following.cluster.Voters()), MaxReplicas)] = in.Uptime()
 	in.following.cluster = c
 	in.numVoters.Store(int32(len(c.Voters())))
 	if h := in.hosted; h != nil && h.cluster.ID == c.ID && !c.HasMember(h.id) {

@@ -45,7 +45,7 @@ func (in *Instance) cannotFoundLocked() bool {
 // its founder crashes in the grace period, and without a volume only the uptime gives a crash loop away.
 func (in *Instance) defersFoundingLocked() bool {
 	// Every instance calls the addresses before the founder, so the founder must be among the first.
-	first := in.list.addresses[:min(len(in.list.addresses), maxReplicas)]
+	first := in.list.addresses[:min(len(in.list.addresses), MaxReplicas)]
 	if in.Uptime() >= timing.ProvenAge || in.hasLeaderLocked() || !slices.Contains(first, in.address) {
 		return false
 	}

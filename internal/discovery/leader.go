@@ -25,7 +25,7 @@ type leadership struct {
 	promotedAt   map[uint64]time.Duration // by non-voter, when its promotion was first tried or found incomplete
 	settledAt    time.Duration            // when the situation was last settled
 	timeout      raft.Timeout             // of one round
-	lastRemoval  step                     // gives the log the reason, once the member is gone
+	lastRemoval  Step                     // gives the log the reason, once the member is gone
 	failing      waitLog                  // runs while steps fail
 }
 
@@ -65,8 +65,8 @@ func (l *leadership) round() time.Duration {
 	if !ok {
 		return in.times.Unit
 	}
-	l.announceRoles(s.roles())
-	for _, step := range s.plan() {
+	l.announceRoles(s.Roles())
+	for _, step := range s.Steps() {
 		err = l.take(ctx, step)
 		if attempt.End(in.Uptime()-start, err == nil); err == nil {
 			l.failing.reset()
@@ -80,9 +80,9 @@ func (l *leadership) round() time.Duration {
 	}
 	l.failing.reset()
 	switch {
-	case s.members.has(func(m instanceInfo) bool { return !m.caughtUp || m.leaving || m.retiring }):
+	case s.Members.Has(func(m InstanceInfo) bool { return !m.CaughtUp || m.Leaving || m.Retiring }):
 		return in.times.HandoverPoll
-	case s.isUnsettled() || len(s.staying()) < len(s.members):
+	case s.IsUnsettled() || len(s.Staying()) < len(s.Members):
 		return in.times.Round
 	}
 	return in.times.Unit
@@ -138,31 +138,31 @@ func (l *leadership) announceMembers(ctx context.Context) ([]raft.Membership, er
 
 // situation collects what the leader knows of the members and of the other instances. It returns false if the instance
 // has abandoned the cluster.
-func (l *leadership) situation(memberships []raft.Membership, health []locktype.ReplicaHealth) (situation, bool) {
+func (l *leadership) situation(memberships []raft.Membership, health []locktype.ReplicaHealth) (Situation, bool) {
 	in := l.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	c, s := in.following.cluster, situation{self: l.hosted.id}
+	c, s := in.following.cluster, Situation{Self: l.hosted.id}
 	if !c.Is(l.hosted.cluster) {
 		return s, false
 	}
 	leavingSince, promotedAt := make(map[uint64]time.Duration), make(map[uint64]time.Duration)
 	for _, m := range c.Members {
 		info := l.describeLocked(m, health)
-		info.ended = info.ended || slices.ContainsFunc(memberships, func(group raft.Membership) bool { return group.Removed[m.ID] })
-		if info.leaving {
+		info.Ended = info.Ended || slices.ContainsFunc(memberships, func(group raft.Membership) bool { return group.Removed[m.ID] })
+		if info.Leaving {
 			leavingSince[m.ID] = cmp.Or(l.leavingSince[m.ID], in.Uptime())
-			info.overdue = info.overdue || in.Uptime()-leavingSince[m.ID] > in.times.Patience
+			info.Overdue = info.Overdue || in.Uptime()-leavingSince[m.ID] > in.times.Patience
 		}
 		if !m.Voting && (l.promotedAt[m.ID] != 0 || slices.ContainsFunc(memberships, func(group raft.Membership) bool { return group.IsVoter(m.ID) })) {
 			promotedAt[m.ID] = cmp.Or(l.promotedAt[m.ID], in.Uptime())
-			info.silent = info.silent || in.Uptime()-promotedAt[m.ID] > 2*in.silenceLimit() // it would block all later promotions
+			info.Silent = info.Silent || in.Uptime()-promotedAt[m.ID] > 2*in.silenceLimit() // it would block all later promotions
 		}
-		s.members = append(s.members, info)
+		s.Members = append(s.Members, info)
 	}
-	l.leavingSince, l.promotedAt, s.highestID = leavingSince, promotedAt, c.Members[len(c.Members)-1].ID
+	l.leavingSince, l.promotedAt, s.HighestID = leavingSince, promotedAt, c.Members[len(c.Members)-1].ID
 	for id := range memberships[0].Removed {
-		s.highestID = max(s.highestID, id)
+		s.HighestID = max(s.HighestID, id)
 	}
 	level, own := in.observed.level(), in.reportLocked()
 	isFollowable := mayFollow(own, &in.list, true /* listsUs */) // by an instance with the same list
@@ -171,23 +171,23 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 		switch r, contact := in.reportFromLocked(address), in.contacts[address]; {
 		case slices.ContainsFunc(c.Members, func(m report.Member) bool { return m.Address == address }):
 		case r == nil:
-			s.unasked = s.unasked || contact == nil || contact.err == nil
+			s.Unasked = s.Unasked || contact == nil || contact.err == nil
 		case r.Available && r.Level >= level && r.Groups == in.cfg.Engine.Groups && (r.Follows(c) || r.Cluster == nil && r.List == own.List && isFollowable):
-			s.candidates = append(s.candidates, in.describeInstanceLocked(address))
+			s.Candidates = append(s.Candidates, in.describeInstanceLocked(address))
 		case r.Available && r.Cluster == nil && r.List != own.List: // it adopts a single member only from the same list
 			listsDiffer = true
 		case r.Follows(c) && r.Replica != nil && !r.Leaving: // its removed replica is stopping, which a stalled disk can prevent
 			// A new leader may never have heard that it ran.
-			s.unasked = s.unasked || contact != nil && in.Uptime()-max(contact.runningAt, l.since) < 2*in.silenceLimit()
+			s.Unasked = s.Unasked || contact != nil && in.Uptime()-max(contact.runningAt, l.since) < 2*in.silenceLimit()
 		}
 	}
 	// New instances report only to the leader, so a follower does not notice that its list is behind.
-	s.staleList = in.list.err == nil && (in.list.mayBeBehind || in.list.askedAt < l.since || listsDiffer || in.hasUnlistedCandidateLocked())
-	if s.classify(); !s.isUnsettled() {
+	s.StaleList = in.list.err == nil && (in.list.mayBeBehind || in.list.askedAt < l.since || listsDiffer || in.hasUnlistedCandidateLocked())
+	if s.Classify(); !s.IsUnsettled() {
 		l.settledAt = in.Uptime()
 	}
-	s.recentVoters = in.following.recentVoters(in.Uptime())
-	s.overdue = in.Uptime()-l.settledAt > in.times.Patience
+	s.RecentVoters = in.following.recentVoters(in.Uptime())
+	s.Overdue = in.Uptime()-l.settledAt > in.times.Patience
 	return s, true
 }
 
@@ -201,14 +201,14 @@ func (in *Instance) hasUnlistedCandidateLocked() bool {
 }
 
 // describeInstanceLocked describes the instance at address by its latest report, however old that is.
-func (in *Instance) describeInstanceLocked(address string) instanceInfo {
-	info, r := instanceInfo{address: address}, in.reportFromLocked(address)
+func (in *Instance) describeInstanceLocked(address string) InstanceInfo {
+	info, r := InstanceInfo{Address: address}, in.reportFromLocked(address)
 	if c := in.contacts[address]; c != nil && c.report != nil {
-		r, info.reportAge = c.report, in.Uptime()-c.heardAt
+		r, info.ReportAge = c.report, in.Uptime()-c.heardAt
 	}
 	if r != nil {
-		info.zone, info.machine, info.age, info.needsVote = r.Zone, r.Machine, max(r.Age, r.Uptime), r.NeedsVote()
-		info.crashes = r.Crashes
+		info.Zone, info.Machine, info.Age, info.NeedsVote = r.Zone, r.Machine, max(r.Age, r.Uptime), r.NeedsVote()
+		info.Crashes = r.Crashes
 	}
 	return info
 }
@@ -223,17 +223,17 @@ func (in *Instance) uptimeOfLocked(r *report.Report) time.Duration {
 
 // describeLocked assesses a member from its instance's report and, for a voter, from its Raft messages. A new leader
 // may not have heard from a healthy member yet, so silence counts only from the start of the leadership.
-func (l *leadership) describeLocked(m report.Member, health []locktype.ReplicaHealth) instanceInfo {
+func (l *leadership) describeLocked(m report.Member, health []locktype.ReplicaHealth) InstanceInfo {
 	in := l.in
 	info := in.describeInstanceLocked(m.Address)
-	info.id, info.voting, info.caughtUp = m.ID, m.Voting, m.Voting
+	info.ID, info.Voting, info.CaughtUp = m.ID, m.Voting, m.Voting
 	r := in.reportFromLocked(m.Address)
 	isHosted := r != nil && r.Hosts(in.following.cluster, m.ID)
 	hasLost := r != nil && !isHosted && !r.Resuming
 	if isHosted {
-		info.leaving = r.Leaving
-		info.overdue = r.Leaving && r.Hurried
-		info.caughtUp, info.retiring, info.drained = info.caughtUp || r.Running(), r.Replica.Retiring, r.Replica.Drained
+		info.Leaving = r.Leaving
+		info.Overdue = r.Leaving && r.Hurried
+		info.CaughtUp, info.Retiring, info.Drained = info.CaughtUp || r.Running(), r.Replica.Retiring, r.Replica.Drained
 	}
 	silence := in.Uptime() - l.since
 	switch i := slices.IndexFunc(health, func(h locktype.ReplicaHealth) bool { return h.ID == m.ID }); {
@@ -241,7 +241,7 @@ func (l *leadership) describeLocked(m report.Member, health []locktype.ReplicaHe
 		return info
 	case i < 0: // a non-voter
 		if c := in.contacts[m.Address]; c != nil && c.heardAt >= l.since { // an earlier report may predate the invitation
-			silence, info.ended = in.Uptime()-c.heardAt, hasLost
+			silence, info.Ended = in.Uptime()-c.heardAt, hasLost
 			if isHosted && r.Replica.Ready { // its instance may answer while its disk is stalled
 				silence = in.Uptime() - max(c.runningAt, l.since)
 			}
@@ -250,34 +250,34 @@ func (l *leadership) describeLocked(m report.Member, health []locktype.ReplicaHe
 		if last := health[i].LastContact; !last.IsZero() {
 			silence = min(silence, in.Clock.Since(last))
 		}
-		info.suspect = silence >= in.ElectionTimeout || !isHosted
-		info.ended = silence >= in.ElectionTimeout && (hasLost || r == nil && !in.list.has(m.Address))
+		info.Suspect = silence >= in.ElectionTimeout || !isHosted
+		info.Ended = silence >= in.ElectionTimeout && (hasLost || r == nil && !in.list.has(m.Address))
 	}
-	info.silent = silence >= in.silenceLimit()
+	info.Silent = silence >= in.silenceLimit()
 	return info
 }
 
 // take carries out a step.
-func (l *leadership) take(ctx context.Context, s step) error {
+func (l *leadership) take(ctx context.Context, s Step) error {
 	in := l.in
-	switch s.kind {
-	case stepRemove:
-		in.Log.Debug("removing a member", "replica", s.id, "address", s.address, "instance", in.nameOf(s.address), "why", s.reason)
+	switch s.Kind {
+	case StepRemove:
+		in.Log.Debug("removing a member", "replica", s.ID, "address", s.Address, "instance", in.nameOf(s.Address), "why", s.Reason)
 		l.lastRemoval = s
-		return l.replica.Roster().RemoveReplica(ctx, s.id)
-	case stepInvite:
-		return l.invite(ctx, s.address)
-	case stepPromote:
-		_, err := in.call(ctx, s.address, report.Message{Promote: s.id})
-		l.promotedAt[s.id] = cmp.Or(l.promotedAt[s.id], in.Uptime())
+		return l.replica.Roster().RemoveReplica(ctx, s.ID)
+	case StepInvite:
+		return l.invite(ctx, s.Address)
+	case StepPromote:
+		_, err := in.call(ctx, s.Address, report.Message{Promote: s.ID})
+		l.promotedAt[s.ID] = cmp.Or(l.promotedAt[s.ID], in.Uptime())
 		return err
-	case stepRetire:
-		in.Log.Debug("retiring a voter", "replica", s.id, "address", s.address, "instance", in.nameOf(s.address), "why", s.reason)
-		if s.id == l.hosted.id {
-			in.retire(l.hosted.cluster, s.id)
+	case StepRetire:
+		in.Log.Debug("retiring a voter", "replica", s.ID, "address", s.Address, "instance", in.nameOf(s.Address), "why", s.Reason)
+		if s.ID == l.hosted.id {
+			in.retire(l.hosted.cluster, s.ID)
 			return nil
 		}
-		_, err := in.call(ctx, s.address, report.Message{Retire: s.id})
+		_, err := in.call(ctx, s.Address, report.Message{Retire: s.ID})
 		return err
 	}
 	in.mu.Lock()

@@ -22,7 +22,7 @@ func TestLastVoterWaitsForARemovedReplicaToStop(t *testing.T) {
 			in.hear(voterReport(c, 2))
 			s, ok := l.situation([]raft.Membership{{Removed: map[uint64]bool{2: true}}}, nil)
 			require.True(t, ok)
-			return s.isUnsettled()
+			return s.IsUnsettled()
 		}
 		require.True(t, waits())
 		time.Sleep(2 * in.silenceLimit())
@@ -37,26 +37,26 @@ func TestLastVoterStopsOnlyByACurrentList(t *testing.T) {
 		time.Sleep(time.Second)
 		l := &leadership{in: in.Instance, hosted: &hosted{id: 1, cluster: c}, since: in.Uptime()}
 		in.following.cluster = c
-		plan := func(overdue bool) []step {
+		steps := func(overdue bool) []Step {
 			s, ok := l.situation([]raft.Membership{{}}, nil)
 			require.True(t, ok)
-			s.members[0].leaving, s.members[0].overdue = true, overdue
-			return s.plan()
+			s.Members[0].Leaving, s.Members[0].Overdue = true, overdue
+			return s.Steps()
 		}
-		stop := []step{{kind: stepStop, id: 1}}
-		require.Empty(t, plan(false), "it has read the list as a follower")
-		require.Equal(t, stop, plan(true), "Discover may hang")
+		stop := []Step{{Kind: StepStop, ID: 1}}
+		require.Empty(t, steps(false), "it has read the list as a follower")
+		require.Equal(t, stop, steps(true), "Discover may hang")
 		in.answer(1)
-		require.Equal(t, stop, plan(false))
+		require.Equal(t, stop, steps(false))
 		in.hear(&report.Report{Address: addr(2), Groups: 1, Cluster: c, Available: true})
-		require.Empty(t, plan(false), "an unlisted instance has reported")
+		require.Empty(t, steps(false), "an unlisted instance has reported")
 		in.answer(1)
-		require.Empty(t, plan(false), "the answer may be from a cache")
-		require.Equal(t, stop, plan(true), "the list may never name it")
+		require.Empty(t, steps(false), "the answer may be from a cache")
+		require.Equal(t, stop, steps(true), "the list may never name it")
 		in.answer(1, 2)
-		require.Equal(t, []step{{kind: stepInvite, address: addr(2)}}, plan(false))
+		require.Equal(t, []Step{{Kind: StepInvite, Address: addr(2)}}, steps(false))
 		in.hear(&report.Report{Address: addr(2), Groups: 1, List: "earlier", Available: true})
-		require.Empty(t, plan(false), "a new instance has another list")
-		require.Equal(t, stop, plan(true), "the lists may never agree")
+		require.Empty(t, steps(false), "a new instance has another list")
+		require.Equal(t, stop, steps(true), "the lists may never agree")
 	})
 }

@@ -83,7 +83,7 @@ func (f *ServiceForwarder) Forward(ctx context.Context, retry Retry, request fun
 			}) {
 				return nil, in.Err()
 			}
-			if retry == RetryHedged && running < maxReplicas {
+			if retry == RetryHedged && running < MaxReplicas {
 				timer, stop := in.Clock.WithTimeout(ctx, f.hedgeDelay())
 				defer stop()
 				hedge = timer.Done()
