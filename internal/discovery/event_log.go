@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
@@ -34,17 +35,9 @@ func (l *leadership) logVoterChanges(before, after *report.Cluster) {
 	}
 }
 
-// whyRetired says for the log why a voter that still runs gives up its vote.
-func (m InstanceInfo) whyRetired() string {
-	if m.Leaving {
-		return "it is shutting down"
-	}
-	return "its vote is not needed"
-}
-
 // logFailure logs a step that has failed. A step often fails until a new replica has caught up, so only failures that
 // persist are logged above Debug.
-func (l *leadership) logFailure(s Step, err error) {
+func (l *leadership) logFailure(s plan.Step, err error) {
 	in := l.in
 	level, isDue := l.failing.advance(in)
 	if !isDue {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
@@ -30,7 +31,7 @@ type following struct {
 	quorumAt time.Duration // when a replica last reported a quorum
 	since    time.Duration // when the instance began to follow the cluster
 
-	hadVotersAt [MaxReplicas + 1]time.Duration // by their number, when it last had that many; any instance may lead next
+	hadVotersAt [plan.MaxReplicas + 1]time.Duration // by their number, when it last had that many; any instance may lead next
 
 	foundings uint64 // see locktype.Stats; includes earlier clusters
 }
@@ -119,7 +120,7 @@ func (in *Instance) learnRoleLocked(r *report.Report, listsUs bool) {
 	}
 	voters := f.cluster.Voters()
 	isMember := h != nil && (voters[h.id] == in.address || slices.Contains(announced.NonVoters, h.id))
-	isSubstitute := isFromLeader && listsUs && len(voters)+len(announced.NonVoters) >= MaxReplicas
+	isSubstitute := isFromLeader && listsUs && len(voters)+len(announced.NonVoters) >= plan.MaxReplicas
 	cannotVote := in.observed.level() > in.MaxLevel // waiting for a vote would block the rollback of a release
 	if f.ran && (isMember || isSubstitute || cannotVote) && !proc.IsClosed(in.joined) {
 		close(in.joined)
@@ -212,7 +213,7 @@ func (in *Instance) followLocked(c *report.Cluster) {
 
 // setClusterLocked records the members of the cluster that the instance follows.
 func (in *Instance) setClusterLocked(c *report.Cluster) {
-	in.following.hadVotersAt[min(len(in.following.cluster.Voters()), MaxReplicas)] = in.Uptime()
+	in.following.hadVotersAt[min(len(in.following.cluster.Voters()), plan.MaxReplicas)] = in.Uptime()
 	in.following.cluster = c
 	in.numVoters.Store(int32(len(c.Voters())))
 	if h := in.hosted; h != nil && h.cluster.ID == c.ID && !c.HasMember(h.id) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
@@ -45,7 +46,7 @@ func (in *Instance) cannotFoundLocked() bool {
 // its founder crashes in the grace period, and without a volume only the uptime gives a crash loop away.
 func (in *Instance) defersFoundingLocked() bool {
 	// Every instance calls the addresses before the founder, so the founder must be among the first.
-	first := in.list.addresses[:min(len(in.list.addresses), MaxReplicas)]
+	first := in.list.addresses[:min(len(in.list.addresses), plan.MaxReplicas)]
 	if in.Uptime() >= timing.ProvenAge || in.hasLeaderLocked() || !slices.Contains(first, in.address) {
 		return false
 	}

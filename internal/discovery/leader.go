@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -25,7 +26,7 @@ type leadership struct {
 	promotedAt   map[uint64]time.Duration // by non-voter, when its promotion was first tried or found incomplete
 	settledAt    time.Duration            // when the situation was last settled
 	timeout      raft.Timeout             // of one round
-	lastRemoval  Step                     // gives the log the reason, once the member is gone
+	lastRemoval  plan.Step                // gives the log the reason, once the member is gone
 	failing      waitLog                  // runs while steps fail
 }
 
@@ -80,7 +81,7 @@ func (l *leadership) round() time.Duration {
 	}
 	l.failing.reset()
 	switch {
-	case s.Members.Has(func(m InstanceInfo) bool { return !m.CaughtUp || m.Leaving || m.Retiring }):
+	case s.Members.Has(func(m plan.InstanceInfo) bool { return !m.CaughtUp || m.Leaving || m.Retiring }):
 		return in.times.HandoverPoll
 	case s.IsUnsettled() || len(s.Staying()) < len(s.Members):
 		return in.times.Round
@@ -138,11 +139,11 @@ func (l *leadership) announceMembers(ctx context.Context) ([]raft.Membership, er
 
 // situation collects what the leader knows of the members and of the other instances. It returns false if the instance
 // has abandoned the cluster.
-func (l *leadership) situation(memberships []raft.Membership, health []locktype.ReplicaHealth) (Situation, bool) {
+func (l *leadership) situation(memberships []raft.Membership, health []locktype.ReplicaHealth) (plan.Situation, bool) {
 	in := l.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	c, s := in.following.cluster, Situation{Self: l.hosted.id}
+	c, s := in.following.cluster, plan.Situation{Self: l.hosted.id}
 	if !c.Is(l.hosted.cluster) {
 		return s, false
 	}
@@ -201,8 +202,8 @@ func (in *Instance) hasUnlistedCandidateLocked() bool {
 }
 
 // describeInstanceLocked describes the instance at address by its latest report, however old that is.
-func (in *Instance) describeInstanceLocked(address string) InstanceInfo {
-	info, r := InstanceInfo{Address: address}, in.reportFromLocked(address)
+func (in *Instance) describeInstanceLocked(address string) plan.InstanceInfo {
+	info, r := plan.InstanceInfo{Address: address}, in.reportFromLocked(address)
 	if c := in.contacts[address]; c != nil && c.report != nil {
 		r, info.ReportAge = c.report, in.Uptime()-c.heardAt
 	}
@@ -223,7 +224,7 @@ func (in *Instance) uptimeOfLocked(r *report.Report) time.Duration {
 
 // describeLocked assesses a member from its instance's report and, for a voter, from its Raft messages. A new leader
 // may not have heard from a healthy member yet, so silence counts only from the start of the leadership.
-func (l *leadership) describeLocked(m report.Member, health []locktype.ReplicaHealth) InstanceInfo {
+func (l *leadership) describeLocked(m report.Member, health []locktype.ReplicaHealth) plan.InstanceInfo {
 	in := l.in
 	info := in.describeInstanceLocked(m.Address)
 	info.ID, info.Voting, info.CaughtUp = m.ID, m.Voting, m.Voting
@@ -258,20 +259,20 @@ func (l *leadership) describeLocked(m report.Member, health []locktype.ReplicaHe
 }
 
 // take carries out a step.
-func (l *leadership) take(ctx context.Context, s Step) error {
+func (l *leadership) take(ctx context.Context, s plan.Step) error {
 	in := l.in
 	switch s.Kind {
-	case StepRemove:
+	case plan.StepRemove:
 		in.Log.Debug("removing a member", "replica", s.ID, "address", s.Address, "instance", in.nameOf(s.Address), "why", s.Reason)
 		l.lastRemoval = s
 		return l.replica.Roster().RemoveReplica(ctx, s.ID)
-	case StepInvite:
+	case plan.StepInvite:
 		return l.invite(ctx, s.Address)
-	case StepPromote:
+	case plan.StepPromote:
 		_, err := in.call(ctx, s.Address, report.Message{Promote: s.ID})
 		l.promotedAt[s.ID] = cmp.Or(l.promotedAt[s.ID], in.Uptime())
 		return err
-	case StepRetire:
+	case plan.StepRetire:
 		in.Log.Debug("retiring a voter", "replica", s.ID, "address", s.Address, "instance", in.nameOf(s.Address), "why", s.Reason)
 		if s.ID == l.hosted.id {
 			in.retire(l.hosted.cluster, s.ID)

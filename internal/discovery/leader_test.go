@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
@@ -37,13 +38,13 @@ func TestLastVoterStopsOnlyByACurrentList(t *testing.T) {
 		time.Sleep(time.Second)
 		l := &leadership{in: in.Instance, hosted: &hosted{id: 1, cluster: c}, since: in.Uptime()}
 		in.following.cluster = c
-		steps := func(overdue bool) []Step {
+		steps := func(overdue bool) []plan.Step {
 			s, ok := l.situation([]raft.Membership{{}}, nil)
 			require.True(t, ok)
 			s.Members[0].Leaving, s.Members[0].Overdue = true, overdue
 			return s.Steps()
 		}
-		stop := []Step{{Kind: StepStop, ID: 1}}
+		stop := []plan.Step{{Kind: plan.StepStop, ID: 1}}
 		require.Empty(t, steps(false), "it has read the list as a follower")
 		require.Equal(t, stop, steps(true), "Discover may hang")
 		in.answer(1)
@@ -54,7 +55,7 @@ func TestLastVoterStopsOnlyByACurrentList(t *testing.T) {
 		require.Empty(t, steps(false), "the answer may be from a cache")
 		require.Equal(t, stop, steps(true), "the list may never name it")
 		in.answer(1, 2)
-		require.Equal(t, []Step{{Kind: StepInvite, Address: addr(2)}}, steps(false))
+		require.Equal(t, []plan.Step{{Kind: plan.StepInvite, Address: addr(2)}}, steps(false))
 		in.hear(&report.Report{Address: addr(2), Groups: 1, List: "earlier", Available: true})
 		require.Empty(t, steps(false), "a new instance has another list")
 		require.Equal(t, stop, steps(true), "the lists may never agree")

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -83,7 +84,7 @@ func (f *ServiceForwarder) Forward(ctx context.Context, retry Retry, request fun
 			}) {
 				return nil, in.Err()
 			}
-			if retry == RetryHedged && running < MaxReplicas {
+			if retry == RetryHedged && running < plan.MaxReplicas {
 				timer, stop := in.Clock.WithTimeout(ctx, f.hedgeDelay())
 				defer stop()
 				hedge = timer.Done()

@@ -1,4 +1,4 @@
-package discovery
+package plan
 
 import (
 	"cmp"
@@ -9,8 +9,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 )
-
-// This file has the rules by which the leader chooses the voters. See docs/design/discovery.md, "Choosing the voters".
 
 // retirementAge is the number of later replica IDs at which a member retires. It is well below members.RememberedIDs, so
 // that its removal is still remembered by the replicas that knew it.
@@ -185,4 +183,12 @@ func (s Situation) Roles() *report.Roles {
 		r.NonVoters = s.Staying().filter(func(m InstanceInfo) bool { return m.CaughtUp && !m.Voting }).ids()
 	}
 	return r
+}
+
+// whyRetired says for the log why a voter that still runs gives up its vote.
+func (m InstanceInfo) whyRetired() string {
+	if m.Leaving {
+		return "it is shutting down"
+	}
+	return "its vote is not needed"
 }

@@ -1,4 +1,4 @@
-package discovery
+package plan
 
 import (
 	"fmt"
