@@ -189,7 +189,7 @@ func (d *directory) exclusively(ctx context.Context, f func() error) error {
 	return f()
 }
 
-// removeReplica removes the replica's subdirectory. The caller must hold d.sem.
+// removeReplica removes the replica's subdirectory. Only the function that was passed to a useFunc may call it.
 func (d *directory) removeReplica() {
 	if d.ensureLocked() == nil {
 		_ = os.RemoveAll(d.replicaPath()) // the next replica reports the error

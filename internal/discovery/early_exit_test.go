@@ -53,12 +53,12 @@ func TestEarlyExitKeepsTheReplica(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		require.NoError(t, a.record().Close())
-		require.NoDirExists(t, a.Instance.dir.path)
+		require.NoDirExists(t, a.Instance.dir.Path())
 	})
 	runInBubble(t, "however long ago", func(t *testing.T, f *fixture) {
 		a := newRestartable(f, inTemporaryDir)
-		dir := a.kill()
-		for _, path := range []string{dir, filepath.Join(dir, recordName)} { // files do not get the simulated time
+		left := a.kill()
+		for _, path := range []string{left, filepath.Join(left, recordName)} { // files do not get the simulated time
 			require.NoError(t, os.Chtimes(path, time.Time{}, time.Now()))
 		}
 		time.Sleep(timing.OrphanLifetime + time.Minute)
@@ -88,12 +88,12 @@ func TestEarlyExitKeepsTheReplica(t *testing.T) {
 }
 
 func TestRefusalToResumeIsLogged(t *testing.T) {
-	for reason, change := range map[string]func(a *restartable, dir string){
+	for reason, change := range map[string]func(a *restartable, left string){
 		"the boot ID has changed": func(a *restartable, _ string) { a.boot = "another" },
 		"needs the boot ID":       func(a *restartable, _ string) { a.boot = "" },
-		"has left no record":      func(a *restartable, dir string) { require.NoError(a.t, os.Remove(filepath.Join(dir, recordName))) },
-		"files have changed": func(a *restartable, dir string) {
-			_, engine := datadir.Paths(filepath.Join(dir, replicaDirName))
+		"has left no record":      func(a *restartable, left string) { require.NoError(a.t, os.Remove(filepath.Join(left, recordName))) },
+		"files have changed": func(a *restartable, left string) {
+			_, engine := datadir.Paths(filepath.Join(left, replicaDirName))
 			require.NoError(a.t, os.RemoveAll(engine))
 		},
 		"StaysListed is not set": func(*restartable, string) {},

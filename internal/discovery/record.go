@@ -19,7 +19,8 @@ import (
 
 const (
 	recordFormat = 1
-	recordName   = "instance.json"
+	// recordName is the name of the file that has the record.
+	recordName = "instance.json"
 )
 
 // A record is what an instance leaves in its directory for the next process at its address. A replica is resumed only
@@ -66,6 +67,9 @@ type replicaRecord struct {
 
 	flag string // the version of datadir.FlagPath when the record was read
 }
+
+// flagVersion returns the value for Opening, in the records of the process that resumes r.
+func (r *replicaRecord) flagVersion() string { return r.flag }
 
 // describes reports whether dir has the recorded replica, and not a copy.
 func (r *replicaRecord) describes(dir string) bool {
@@ -206,6 +210,15 @@ func (f *recordFile) open(dir string) (err error) {
 	return err
 }
 
+// takeOver opens the file in dir, in which a former process has left r.
+func (f *recordFile) takeOver(dir string, r *record) error {
+	if err := f.open(dir); err != nil {
+		return err
+	}
+	f.stamp = r.Stamp
+	return nil
+}
+
 // write replaces the record.
 func (f *recordFile) write(dir string, r record) error {
 	if err := f.open(dir); err != nil {
@@ -225,7 +238,7 @@ func (f *recordFile) write(dir string, r record) error {
 	return errors.Join(os.RemoveAll(former), f.file.Truncate(int64(len(text)))) // readRecord ignores the rest of a longer record
 }
 
-// erase needs no free space.
+// erase empties the open file. It needs no free space.
 func (f *recordFile) erase() error {
 	if f.file == nil {
 		return nil
@@ -236,6 +249,22 @@ func (f *recordFile) erase() error {
 	return f.file.Truncate(0)
 }
 
+// eraseUnopened erases the record in Options.Dir, if this process has not opened it.
+func (f *recordFile) eraseUnopened(d *directory) error {
+	if f.file != nil || d.isTemporary() {
+		return nil
+	}
+	path := d.lockedPath()
+	if path == "" {
+		return removedError(d.path) // only the path of a temporary directory changes
+	}
+	if err := f.open(path); err != nil {
+		return err
+	}
+	return f.erase()
+}
+
+// close closes the file, and keeps its record.
 func (f *recordFile) close() {
 	if f.file != nil {
 		_ = f.file.Close() // nothing is buffered

@@ -43,16 +43,5 @@ func (in *Instance) eraseUnreadRecords() error {
 	if err := in.dir.eraseOrphanRecords(in.owner(address), in.cfg.Engine.NetNamespace); err != nil && in.cfg.Engine.StaysListed {
 		return err
 	}
-	f := &in.recorder.file
-	if f.file != nil || in.dir.isTemporary() {
-		return nil
-	}
-	dir := in.dir.lockedPath()
-	if dir == "" {
-		return removedError(in.cfg.Engine.Dir)
-	}
-	if err := f.open(dir); err != nil {
-		return err
-	}
-	return f.erase()
+	return in.recorder.file.eraseUnopened(in.dir)
 }

@@ -21,13 +21,14 @@ type knownMembers struct {
 	Clock      int64         `json:"clock"` // in Unix milliseconds
 }
 
+// A knownMember is a member of a cluster that the instance has followed.
 type knownMember struct {
 	Cluster report.Cluster `json:"cluster"` // without its members
 	ID      uint64         `json:"id"`
 	Address string         `json:"address"`
 	Age     time.Duration  `json:"age"` // a lower bound on the time since the member's process started
 
-	MayFound bool `json:"may_found,omitempty"` // see sighting
+	MayFound bool `json:"may_found,omitempty"` // it has reported that it could found a cluster
 }
 
 // knownMembersLocked returns the members to record, or nil if there are none.

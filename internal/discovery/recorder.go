@@ -34,8 +34,8 @@ func (in *Instance) loadRecord(address string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	r, refusal := in.dir.inherit(in.owner(address))
-	if dir := in.dir.lockedPath(); dir != "" {
-		in.formerRecord, _ = parseRecord(dir) // refusal has the error
+	if path := in.dir.lockedPath(); path != "" {
+		in.formerRecord, _ = parseRecord(path) // refusal has the error
 	}
 	switch e := &in.cfg.Engine; {
 	case e.BootID == "":
@@ -49,13 +49,15 @@ func (in *Instance) loadRecord(address string) {
 	if r == nil {
 		return
 	}
-	if err := w.file.open(in.dir.lockedPath()); err != nil {
+	if err := w.file.takeOver(in.dir.lockedPath(), r); err != nil {
 		in.Log.Warn(notResuming, "why", err)
 		return
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.formerAge, in.formerKeys, w.replica, w.file.stamp = r.Age, r.Keys, r.Replica, r.Stamp
+	in.formerAge = r.Age
+	in.formerKeys = r.Keys
+	w.replica = r.Replica
 	in.inheritListingLocked(r.Listing)
 	if r.Age != 0 {
 		in.crashes = r.Crashes + 1
@@ -105,11 +107,11 @@ func (in *Instance) writeRecord() error {
 		return nil
 	}
 	w.isResuming = isResuming
-	dir := in.dir.lockedPath()
-	if dir == "" {
+	path := in.dir.lockedPath()
+	if path == "" {
 		return w.file.erase()
 	}
-	if err := w.file.write(dir, r); err != nil {
+	if err := w.file.write(path, r); err != nil {
 		return err
 	}
 	w.replica = r.Replica
@@ -148,7 +150,7 @@ func (in *Instance) replicaRecordLocked() *replicaRecord {
 	switch {
 	case h.reopening != nil:
 		r.Manifest = h.reopening.Manifest
-		r.Opening = h.reopening.flag
+		r.Opening = h.reopening.flagVersion()
 	case h.manifest == "":
 		return nil
 	case h.state.Ready || lacksOnlyQuorum || ranFor > in.times.Stuck:

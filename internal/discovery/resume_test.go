@@ -73,9 +73,9 @@ func (a *restartable) record() *restartable {
 
 // kill ends the process, and returns the directory that it leaves.
 func (a *restartable) kill() string {
-	a.Instance.dir.parent = "" // or Close would remove a temporary one
+	a.Instance.dir.KeepAtClose()
 	require.NoError(a.t, a.Close())
-	return a.Instance.dir.path
+	return a.Instance.dir.Path()
 }
 
 func (a *restartable) restart(gap time.Duration) *restartable {
@@ -103,7 +103,7 @@ func TestRulesOfTheRecord(t *testing.T) {
 	})
 	runInBubble(t, "accepting_erases/or waits", func(t *testing.T, f *fixture) {
 		a := newRestartable(f)
-		require.NoError(t, a.recorder.file.file.Close())
+		require.NoError(t, a.recorder.file.Break())
 		require.ErrorContains(t, a.offer(proposedBy(2, 2), a.report()), "could still be resumed")
 		time.Sleep(time.Minute)
 		a.settle(1, 2)
@@ -149,7 +149,7 @@ func TestRulesOfTheRecord(t *testing.T) {
 	runInBubble(t, "a crash between the stamp and the record loses nothing", func(t *testing.T, f *fixture) {
 		a := newRestartable(f)
 		for range 2 {
-			_, next := stampPaths(a.dir, a.recorder.file.stamp)
+			next := a.recorder.file.NextStamp(a.dir)
 			require.NoError(t, os.WriteFile(next, nil, 0o600))
 			require.True(t, a.restart(0).report().Resuming)
 		}
@@ -360,7 +360,7 @@ func TestRulesOfErasingWithStaysListed(t *testing.T) {
 	}
 	runInBubble(t, "accepting_erases/however late", func(t *testing.T, f *fixture) {
 		a := newRestartable(f, staysListed)
-		require.NoError(t, a.recorder.file.file.Close())
+		require.NoError(t, a.recorder.file.Break())
 		time.Sleep(time.Hour)
 		a.settle(1, 2)
 		require.ErrorContains(t, a.offer(proposedBy(2, 2), a.report()), "could still be resumed")
