@@ -38,7 +38,7 @@ func (in *Instance) collectCarryover(ctx context.Context, grace time.Duration) (
 		return nil, err
 	}
 	c := new(backup.Carryover)
-	err := in.dir.use(ctx, func(path string) error {
+	err := in.dir.Use(ctx, func(path string) error {
 		if datadir.StoredID(path) == 0 {
 			return nil
 		}

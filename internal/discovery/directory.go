@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	replicaDirName = "hosted-replica"       // the subdirectory for the hosted replica
+	ReplicaDirName = "hosted-replica"       // the subdirectory for the hosted replica
 	tempPrefix     = "quorumlock-instance-" // of the temporary directories
 )
 
-// A directory is Options.Dir or a temporary directory, locked for this instance.
-type directory struct {
+// A Directory is Options.Dir or a temporary directory, locked for this instance.
+type Directory struct {
 	parent     string      // of a temporary directory; "" for Options.Dir
 	parentMode fs.FileMode // with which parent is created again
 
@@ -37,9 +37,9 @@ type lockedDir struct {
 	lock *datadir.DirLock
 }
 
-// openDirectory locks the directory at path, or a new temporary one if path is "".
-func openDirectory(path string) (*directory, error) {
-	d := &directory{path: path, sem: make(chan struct{}, 1)}
+// Open locks the directory at path, or a new temporary one if path is "".
+func Open(path string) (*Directory, error) {
+	d := &Directory{path: path, sem: make(chan struct{}, 1)}
 	if path == "" {
 		d.parent = os.TempDir()
 		info, err := os.Stat(d.parent)
@@ -55,14 +55,14 @@ func openDirectory(path string) (*directory, error) {
 	return d, nil
 }
 
-func (d *directory) isTemporary() bool { return d.parent != "" }
+func (d *Directory) isTemporary() bool { return d.parent != "" }
 
-func (d *directory) tempError(err error) error {
+func (d *Directory) tempError(err error) error {
 	return fmt.Errorf("%w: %w: set Options.Dir to a writable directory, or make %s writable", errs.ErrDirectory, err, d.parent)
 }
 
 // create creates the directory if it is missing, and locks it.
-func (d *directory) create() error {
+func (d *Directory) create() error {
 	switch {
 	case d.isTemporary():
 		if err := d.createTemporary(); err != nil {
@@ -80,7 +80,7 @@ func (d *directory) create() error {
 }
 
 // createTemporary replaces a missing temporary directory. It takes a new name, since other users know the old one.
-func (d *directory) createTemporary() error {
+func (d *Directory) createTemporary() error {
 	if isOwnDir(d.path) {
 		return nil
 	}
@@ -102,7 +102,7 @@ func isOwnDir(path string) bool {
 }
 
 // ensureLocked returns an error unless the directory exists and is this instance's. It replaces a removed lock file.
-func (d *directory) ensureLocked() (err error) {
+func (d *Directory) ensureLocked() (err error) {
 	if d.isTemporary() && !isOwnDir(d.path) {
 		return removedError(d.path)
 	}
@@ -115,15 +115,15 @@ func (d *directory) ensureLocked() (err error) {
 	return err
 }
 
-// lockedPath returns the path of the directory, or "" if it was lost.
-func (d *directory) lockedPath() string {
+// LockedPath returns the path of the directory, or "" if it was lost.
+func (d *Directory) LockedPath() string {
 	if l := d.locked.Load(); l != nil && l.lock.Held() {
 		return l.path
 	}
 	return ""
 }
 
-func (d *directory) unlock() {
+func (d *Directory) unlock() {
 	if d.lock != nil {
 		d.locked.Store(nil)
 		d.lock.Unlock()
@@ -135,11 +135,11 @@ func removedError(path string) error {
 	return fmt.Errorf("%w: %s was removed while it was in use", errs.ErrDirectory, path)
 }
 
-func (d *directory) replicaPath() string { return filepath.Join(d.path, replicaDirName) }
+func (d *Directory) replicaPath() string { return filepath.Join(d.path, ReplicaDirName) }
 
-// use calls f with the path of the last replica's subdirectory, once nothing else uses that. It does nothing if the
+// Use calls f with the path of the last replica's subdirectory, once nothing else uses that. It does nothing if the
 // directory was lost, since whatever is at its path is then somebody else's.
-func (d *directory) use(ctx context.Context, f func(path string) error) error {
+func (d *Directory) Use(ctx context.Context, f func(path string) error) error {
 	return d.exclusively(ctx, func() (err error) {
 		if d.ensureLocked() == nil {
 			err = f(d.replicaPath())
@@ -148,11 +148,11 @@ func (d *directory) use(ctx context.Context, f func(path string) error) error {
 	})
 }
 
-// A useFunc is useEmpty, or a result of useRecorded.
-type useFunc func(ctx context.Context, f func(path string) error) error
+// A UseFunc is UseEmpty, or a result of UseRecorded.
+type UseFunc func(ctx context.Context, f func(path string) error) error
 
-// useEmpty calls f with the path of an empty subdirectory for a new replica, once nothing else uses that.
-func (d *directory) useEmpty(ctx context.Context, f func(path string) error) error {
+// UseEmpty calls f with the path of an empty subdirectory for a new replica, once nothing else uses that.
+func (d *Directory) UseEmpty(ctx context.Context, f func(path string) error) error {
 	return d.exclusively(ctx, func() error {
 		if err := d.create(); err != nil {
 			return err
@@ -168,16 +168,16 @@ func (d *directory) useEmpty(ctx context.Context, f func(path string) error) err
 	})
 }
 
-// checkReplica returns an error if the running replica has lost its subdirectory. The replica writes to open files, so
+// CheckReplica returns an error if the running replica has lost its subdirectory. The replica writes to open files, so
 // it might notice only at the next change of members, together with all others that have lost theirs by then.
-func (d *directory) checkReplica() error {
+func (d *Directory) CheckReplica() error {
 	if _, err := os.Stat(d.replicaPath()); errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return removedError(d.replicaPath())
 	}
 	return d.ensureLocked()
 }
 
-func (d *directory) exclusively(ctx context.Context, f func() error) error {
+func (d *Directory) exclusively(ctx context.Context, f func() error) error {
 	select {
 	case d.sem <- struct{}{}:
 		defer func() { <-d.sem }()
@@ -189,32 +189,32 @@ func (d *directory) exclusively(ctx context.Context, f func() error) error {
 	return f()
 }
 
-// removeReplica removes the replica's subdirectory. Only the function that was passed to a useFunc may call it.
-func (d *directory) removeReplica() {
+// RemoveReplica removes the replica's subdirectory. Only the function that was passed to a UseFunc may call it.
+func (d *Directory) RemoveReplica() {
 	if d.ensureLocked() == nil {
 		_ = os.RemoveAll(d.replicaPath()) // the next replica reports the error
 	}
 }
 
-// removeUnusedReplica removes the subdirectory of a stopped replica.
-func (d *directory) removeUnusedReplica() {
+// RemoveUnusedReplica removes the subdirectory of a stopped replica.
+func (d *Directory) RemoveUnusedReplica() {
 	select {
 	case d.sem <- struct{}{}:
-		d.removeReplica()
+		d.RemoveReplica()
 		<-d.sem
 	default:
 	}
 }
 
-// release unlocks the directory for good, and keeps its files.
-func (d *directory) release() {
+// Release unlocks the directory for good, and keeps its files.
+func (d *Directory) Release() {
 	d.sem <- struct{}{} // so that nothing locks the directory again
 	d.unlock()
 }
 
-// close releases the directory, and removes a temporary one.
-func (d *directory) close() error {
-	if d.release(); d.isTemporary() && isOwnDir(d.path) {
+// Close releases the directory, and removes a temporary one.
+func (d *Directory) Close() error {
+	if d.Release(); d.isTemporary() && isOwnDir(d.path) {
 		return os.RemoveAll(d.path)
 	}
 	return nil

@@ -15,20 +15,20 @@ import (
 )
 
 // openSharedTemp opens a temporary directory in a parent like /tmp.
-func openSharedTemp(t *testing.T) *directory {
+func openSharedTemp(t *testing.T) *Directory {
 	parent := t.TempDir()
 	require.NoError(t, os.Chmod(parent, fs.ModeSticky|0o777))
 	t.Setenv("TMPDIR", parent)
-	d, err := openDirectory("")
+	d, err := Open("")
 	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, d.close()) })
+	t.Cleanup(func() { require.NoError(t, d.Close()) })
 	requireCanHostIn(t, d)
 	return d
 }
 
-func requireCanHostIn(t *testing.T, d *directory) {
+func requireCanHostIn(t *testing.T, d *Directory) {
 	t.Helper()
-	require.NoError(t, d.useEmpty(t.Context(), func(string) error { return d.checkReplica() }))
+	require.NoError(t, d.UseEmpty(t.Context(), func(string) error { return d.CheckReplica() }))
 	_, err := datadir.Lock(d.path)
 	require.ErrorContains(t, err, "is in use")
 }
@@ -36,7 +36,7 @@ func requireCanHostIn(t *testing.T, d *directory) {
 func TestDirectoryReturnsWithItsParent(t *testing.T) {
 	d := openSharedTemp(t)
 	require.NoError(t, os.RemoveAll(d.parent))
-	require.ErrorIs(t, d.checkReplica(), errs.ErrDirectory)
+	require.ErrorIs(t, d.CheckReplica(), errs.ErrDirectory)
 	requireCanHostIn(t, d)
 	info, err := os.Stat(d.parent)
 	require.NoError(t, err)
@@ -46,20 +46,20 @@ func TestDirectoryReturnsWithItsParent(t *testing.T) {
 func TestDirectoryReplacesItsLockFile(t *testing.T) {
 	d := openSharedTemp(t)
 	require.NoError(t, os.Remove(filepath.Join(d.path, "LOCK")))
-	require.NoError(t, d.checkReplica())
+	require.NoError(t, d.CheckReplica())
 	_, err := datadir.Lock(d.path)
 	require.ErrorContains(t, err, "is in use")
 }
 
 func TestDirectoryLeavesAloneWhatTookItsName(t *testing.T) {
 	d, other := openSharedTemp(t), t.TempDir()
-	old, kept := d.path, filepath.Join(other, replicaDirName, "kept")
+	old, kept := d.path, filepath.Join(other, ReplicaDirName, "kept")
 	require.NoError(t, os.MkdirAll(kept, 0o700))
 	require.NoError(t, os.RemoveAll(old))
 	require.NoError(t, os.Symlink(other, old))
-	require.ErrorIs(t, d.checkReplica(), errs.ErrDirectory)
-	require.NoError(t, d.use(t.Context(), os.RemoveAll))
-	d.removeUnusedReplica()
+	require.ErrorIs(t, d.CheckReplica(), errs.ErrDirectory)
+	require.NoError(t, d.Use(t.Context(), os.RemoveAll))
+	d.RemoveUnusedReplica()
 	requireCanHostIn(t, d)
 	require.NotEqual(t, old, d.path)
 	require.DirExists(t, kept)
@@ -67,11 +67,11 @@ func TestDirectoryLeavesAloneWhatTookItsName(t *testing.T) {
 }
 
 func TestDirectoryReplacedByAFile(t *testing.T) {
-	d, err := openDirectory(filepath.Join(t.TempDir(), "dir"))
+	d, err := Open(filepath.Join(t.TempDir(), "dir"))
 	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, d.close()) })
+	t.Cleanup(func() { require.NoError(t, d.Close()) })
 	requireCanHostIn(t, d)
 	require.NoError(t, os.RemoveAll(d.path))
 	require.NoError(t, os.WriteFile(d.path, nil, 0o600))
-	require.ErrorIs(t, d.checkReplica(), errs.ErrDirectory)
+	require.ErrorIs(t, d.CheckReplica(), errs.ErrDirectory)
 }

@@ -103,7 +103,7 @@ func (in *Instance) learnLocked(r *report.Report, listsUs bool) {
 		f.ran, in.carryover = true, backup.Carryover{}
 		in.replaced, in.predecessor = cmp.Or(in.predecessor, in.replaced), ""
 		in.sightings.forgetBefore(f.cluster)
-		in.Go(in.dir.removeUnusedReplica)
+		in.Go(in.dir.RemoveUnusedReplica)
 		in.signalLocked()
 	}
 	in.learnRoleLocked(r, listsUs)

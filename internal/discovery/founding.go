@@ -179,7 +179,7 @@ func (in *Instance) found(ctx context.Context, c *report.Cluster, others []*repo
 		in.Log.Info("not all instances have agreed to the new cluster: trying again", "err", err)
 		return
 	}
-	in.hostLocked(report.FounderID, in.dir.useEmpty, func(cfg *ReplicaConfig) {
+	in.hostLocked(report.FounderID, in.dir.UseEmpty, func(cfg *ReplicaConfig) {
 		cfg.Engine.Members = map[uint64]string{report.FounderID: in.address}
 		cfg.Restore = in.restorationLocked(carryovers)
 		cfg.Restore.ClockOffset = clockOffset

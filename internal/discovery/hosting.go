@@ -82,9 +82,9 @@ type hosted struct {
 	replica   Replica // nil while it starts, and then constant
 	state     report.ReplicaState
 	stateAt   time.Duration  // uptime
-	manifest  string         // see replicaRecord; "" unless the replica runs
-	reopening *replicaRecord // of the former process, until the replica has opened or failed to
-	attempts  int            // see replicaRecord
+	manifest  string         // see ReplicaRecord; "" unless the replica runs
+	reopening *ReplicaRecord // of the former process, until the replica has opened or failed to
+	attempts  int            // see ReplicaRecord
 	newcomers []uint64       // as last passed to the replica
 	drainErr  error
 	isLast    bool // the instance is shutting down, and no other can take the only vote
@@ -137,7 +137,7 @@ func (in *Instance) acceptInvitation(inv *report.Invitation, from *report.Report
 	case !in.isAvailableLocked():
 		return errors.New("it cannot host a replica now")
 	}
-	in.hostLocked(inv.Replica, in.dir.useEmpty, func(cfg *ReplicaConfig) {
+	in.hostLocked(inv.Replica, in.dir.UseEmpty, func(cfg *ReplicaConfig) {
 		cfg.Engine.Join = true
 		cfg.Engine.DiskID, cfg.Engine.Contacts = inv.DiskID, map[uint64]string{from.Replica.ID: from.Address}
 	})
@@ -145,7 +145,7 @@ func (in *Instance) acceptInvitation(inv *report.Invitation, from *report.Report
 }
 
 // hostLocked starts a replica of the cluster that the instance follows. configure says how it enters that cluster.
-func (in *Instance) hostLocked(id uint64, useDir useFunc, configure func(*ReplicaConfig)) {
+func (in *Instance) hostLocked(id uint64, useDir UseFunc, configure func(*ReplicaConfig)) {
 	c := in.following.cluster
 	h := &hosted{id: id, cluster: c, retire: make(chan struct{}, 1), done: make(chan struct{}), state: report.ReplicaState{ID: id}}
 	h.ctx, h.stop = context.WithCancelCause(in.following.ctx)
@@ -168,7 +168,7 @@ func (in *Instance) hostLocked(id uint64, useDir useFunc, configure func(*Replic
 }
 
 // host runs a replica until it stops.
-func (in *Instance) host(h *hosted, useDir useFunc, cfg ReplicaConfig) {
+func (in *Instance) host(h *hosted, useDir UseFunc, cfg ReplicaConfig) {
 	defer close(h.done)
 	err := useDir(h.ctx, func(path string) error {
 		cfg.Engine.Dir = path
@@ -177,7 +177,7 @@ func (in *Instance) host(h *hosted, useDir useFunc, cfg ReplicaConfig) {
 			return err
 		}
 		in.Log.Debug("hosting a replica", "replica", h.id)
-		manifest := manifestVersion(path)
+		manifest := ManifestVersion(path)
 		in.mu.Lock()
 		h.replica, h.manifest = r, manifest
 		h.reopening = nil
@@ -193,7 +193,7 @@ func (in *Instance) host(h *hosted, useDir useFunc, cfg ReplicaConfig) {
 			in.Log.Warn("the hosted replica has not stopped cleanly", "err", closeErr)
 		}
 		if errors.Is(err, errs.ErrRemoved) { // otherwise the next cluster may take over its state
-			in.dir.removeReplica()
+			in.dir.RemoveReplica()
 		}
 		return err
 	})
@@ -248,7 +248,7 @@ func (in *Instance) watch(h *hosted, r Replica) error {
 			return context.Cause(h.ctx)
 		}
 		if in.Uptime()-checkedAt >= in.times.AlmostUnit {
-			if err := in.dir.checkReplica(); err != nil {
+			if err := in.dir.CheckReplica(); err != nil {
 				return err
 			}
 			checkedAt = in.Uptime()

@@ -48,7 +48,7 @@ type Instance struct {
 	times     timing.Times
 	id        string
 	names     hostnames
-	dir       *directory
+	dir       *Directory
 	recorder  recorder
 	schedule  raft.Schedule                  // shared with the hosted replica
 	transport atomic.Pointer[peer.Transport] // nil until the instance has an address
@@ -59,7 +59,7 @@ type Instance struct {
 
 	tableTimeout    raft.Timeout     // for the leader's table of instances
 	lookupInstances lookupFunc       // doubts the hosts file; nil on a simulated network
-	formerRecord    *record          // what the directory had at the start, whoever left it; after New, only listLoop uses it
+	formerRecord    *Record          // what the directory had at the start, whoever left it; after New, only listLoop uses it
 	checkedList     []string         // the answer by which the own name was last checked; only listLoop uses it
 	listener        *movableListener // nil until the instance listens; after New, only listLoop uses it
 
@@ -69,7 +69,7 @@ type Instance struct {
 	moving      bool          // the list has this machine under another address, which the instance takes once it hosts no replica
 	movedAt     time.Duration // the uptime at which it last changed its address; only later answers must name the new one
 	ownIP       netip.Addr    // see watchOwnIP
-	listing     *listing      // nil without StaysListed, and while the list lacks the address
+	listing     *Listing      // nil without StaysListed, and while the list lacks the address
 	hasLostIP   bool          // the machine no longer has ownIP
 	label       report.Label
 	list        list
@@ -124,11 +124,11 @@ func New(cfg Config) (*Instance, error) {
 	in.hostBackoff = backoff.Exponential{Min: in.times.MinHostBackoff, Max: in.times.MaxHostBackoff}
 	err := in.readBackup()
 	if err == nil {
-		in.dir, err = openDirectory(cfg.Engine.Dir)
+		in.dir, err = Open(cfg.Engine.Dir)
 	}
 	if err == nil {
 		if err = in.listenAsConfigured(); err != nil {
-			err = errors.Join(err, in.dir.close())
+			err = errors.Join(err, in.dir.Close())
 		}
 	}
 	if err != nil {
@@ -197,10 +197,10 @@ func (in *Instance) Close() error {
 	return in.Finish(func() error {
 		in.closeTransport()                                // the instance may have found its address meanwhile
 		if isResuming := in.recorder.close(); isResuming { // a program that fails at its start may defer Close
-			in.dir.release()
+			in.dir.Release()
 			return nil
 		}
-		return in.dir.close()
+		return in.dir.Close()
 	})
 }
 

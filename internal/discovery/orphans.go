@@ -34,7 +34,7 @@ func removeOrphans(parent string, lifetime time.Duration) {
 	}
 	paths, _ := temporaryDirs(parent) // the next start tries again
 	for _, path := range paths {
-		if changedWithin(path, timing.NewDirectoryAge) || changedWithin(filepath.Join(path, recordName), lifetime) {
+		if changedWithin(path, timing.NewDirectoryAge) || changedWithin(filepath.Join(path, RecordName), lifetime) {
 			continue
 		}
 		if lock, err := datadir.Lock(path); err == nil {
@@ -44,9 +44,9 @@ func removeOrphans(parent string, lifetime time.Duration) {
 	}
 }
 
-// inherit returns the record that an ended process of o has left, or nil. A temporary directory, which must be unused, is
+// Inherit returns the record that an ended process of o has left, or nil. A temporary directory, which must be unused, is
 // exchanged for that process's orphan. refusal says why a replica that was found cannot be resumed.
-func (d *directory) inherit(o owner) (r *record, refusal string) {
+func (d *Directory) Inherit(o Owner) (r *Record, refusal string) {
 	d.sem <- struct{}{}
 	defer func() { <-d.sem }()
 	if d.isTemporary() {
@@ -58,7 +58,7 @@ func (d *directory) inherit(o owner) (r *record, refusal string) {
 	if err := d.ensureLocked(); err != nil {
 		return nil, err.Error()
 	}
-	r, refusal = readRecord(d.path, o)
+	r, refusal = ReadRecord(d.path, o)
 	if !datadir.Exists(d.replicaPath()) {
 		refusal = ""
 	}
@@ -66,18 +66,18 @@ func (d *directory) inherit(o owner) (r *record, refusal string) {
 }
 
 // adoptOrphan takes the newest orphan of o, if there is one. Otherwise it says why the likeliest replica is not o's, or returns "".
-func (d *directory) adoptOrphan(o owner) (refusal string) {
+func (d *Directory) adoptOrphan(o Owner) (refusal string) {
 	paths, err := temporaryDirs(d.parent)
 	if err != nil {
 		refusal = err.Error()
 	}
 	recordedAt := make(map[string]time.Time)
 	for _, path := range paths {
-		_, recordedAt[path] = lstat(filepath.Join(path, recordName))
+		_, recordedAt[path] = lstat(filepath.Join(path, RecordName))
 	}
 	slices.SortFunc(paths, func(a, b string) int { return recordedAt[b].Compare(recordedAt[a]) })
 	for _, path := range paths {
-		if r, why := readRecord(path, o); r == nil {
+		if r, why := ReadRecord(path, o); r == nil {
 			if mayHaveReplicaOf(path, o) {
 				refusal = path + ": " + why
 			}
@@ -100,28 +100,28 @@ func (d *directory) adoptOrphan(o owner) (refusal string) {
 
 // mayHaveReplicaOf reports whether dir has a replica that a user might expect o to resume. Instances that share a machine
 // mostly differ in their ports.
-func mayHaveReplicaOf(dir string, o owner) bool {
-	r, _ := parseRecord(dir)
+func mayHaveReplicaOf(dir string, o Owner) bool {
+	r, _ := ParseRecord(dir)
 	hasOtherPort := r != nil && r.Owner.port() != o.port()
-	return !hasOtherPort && datadir.Exists(filepath.Join(dir, replicaDirName))
+	return !hasOtherPort && datadir.Exists(filepath.Join(dir, ReplicaDirName))
 }
 
-// orphanRecord returns the record that o has left in an orphan, or nil. Unlike inherit, it leaves the directories alone.
-func (d *directory) orphanRecord(o owner) *record {
+// OrphanRecord returns the record that o has left in an orphan, or nil. Unlike Inherit, it leaves the directories alone.
+func (d *Directory) OrphanRecord(o Owner) *Record {
 	if !d.isTemporary() {
 		return nil
 	}
-	paths, _ := temporaryDirs(d.parent) // inherit has reported the error
+	paths, _ := temporaryDirs(d.parent) // Inherit has reported the error
 	for _, path := range paths {
-		if r, _ := readRecord(path, o); r != nil {
+		if r, _ := ReadRecord(path, o); r != nil {
 			return r
 		}
 	}
 	return nil
 }
 
-// eraseOrphanRecords erases the records in orphans by which a restart of this process could resume a replica without a witness.
-func (d *directory) eraseOrphanRecords(o owner, netNamespace uint64) error {
+// EraseOrphanRecords erases the records in orphans by which a restart of this process could resume a replica without a witness.
+func (d *Directory) EraseOrphanRecords(o Owner, netNamespace uint64) error {
 	if !d.isTemporary() {
 		return nil
 	}
@@ -130,14 +130,14 @@ func (d *directory) eraseOrphanRecords(o owner, netNamespace uint64) error {
 		return nil
 	}
 	for _, path := range paths {
-		r, err := parseRecord(path)
+		r, err := ParseRecord(path)
 		if r == nil || r.Replica == nil || r.Listing == nil {
 			failures = errors.Join(failures, err)
 			continue
 		}
 		isSamePod := r.Listing.NetNamespace == netNamespace && r.Owner.Cluster == o.Cluster && r.Owner.port() == o.port() // it may have several addresses
 		if isSamePod || r.Owner.Address == o.Address {
-			failures = errors.Join(failures, os.Truncate(filepath.Join(path, recordName), 0))
+			failures = errors.Join(failures, os.Truncate(filepath.Join(path, RecordName), 0))
 		}
 	}
 	return failures

@@ -15,16 +15,16 @@ func NameAt(address string) string {
 }
 
 // KeepAtClose makes Close leave a temporary directory behind, as a killed process does.
-func (d *directory) KeepAtClose() { d.parent = "" }
+func (d *Directory) KeepAtClose() { d.parent = "" }
 
 // Path returns the directory's path, also after Close.
-func (d *directory) Path() string { return d.path }
+func (d *Directory) Path() string { return d.path }
 
 // Break makes every later write to the open file fail.
-func (f *recordFile) Break() error { return f.file.Close() }
+func (f *RecordFile) Break() error { return f.file.Close() }
 
 // NextStamp returns the path of the stamp that the next write creates in dir.
-func (f *recordFile) NextStamp(dir string) string {
+func (f *RecordFile) NextStamp(dir string) string {
 	_, next := stampPaths(dir, f.stamp)
 	return next
 }

@@ -19,40 +19,40 @@ import (
 
 const (
 	recordFormat = 1
-	// recordName is the name of the file that has the record.
-	recordName = "instance.json"
+	// RecordName is the name of the file that has the record.
+	RecordName = "instance.json"
 )
 
-// A record is what an instance leaves in its directory for the next process at its address. A replica is resumed only
+// A Record is what an instance leaves in its directory for the next process at its address. A replica is resumed only
 // within one boot of the machine, so the record is never synced.
-type record struct {
+type Record struct {
 	Format int    `json:"format"`
-	Owner  owner  `json:"owner"`
+	Owner  Owner  `json:"owner"`
 	Stamp  string `json:"stamp"` // see stampPaths
 
 	Age     time.Duration  `json:"age"`               // 0 after Shutdown
 	Crashes int            `json:"crashes,omitempty"` // see recentCrashesLocked
 	Keys    []string       `json:"keys,omitempty"`    // see Client.Keys
-	Replica *replicaRecord `json:"replica,omitempty"`
-	Known   *knownMembers  `json:"known,omitempty"`
-	Listing *listing       `json:"listing,omitempty"`
+	Replica *ReplicaRecord `json:"replica,omitempty"`
+	Known   *KnownMembers  `json:"known,omitempty"`
+	Listing *Listing       `json:"listing,omitempty"`
 }
 
-// An owner has what two processes must share for one to be a restart of the other.
-type owner struct {
+// An Owner has what two processes must share for one to be a restart of the other.
+type Owner struct {
 	Boot    string `json:"boot"`
 	Cluster string `json:"cluster"` // Options.Cluster
 	Groups  int    `json:"groups"`
 	Address string `json:"address"`
 }
 
-func (o owner) port() string {
+func (o Owner) port() string {
 	_, port, _ := net.SplitHostPort(o.Address)
 	return port
 }
 
-// A replicaRecord describes a hosted replica at a moment when it ran. It is immutable.
-type replicaRecord struct {
+// A ReplicaRecord describes a hosted replica at a moment when it ran. It is immutable.
+type ReplicaRecord struct {
 	ID       uint64          `json:"id"`
 	Cluster  *report.Cluster `json:"cluster"`
 	Manifest string          `json:"manifest"`           // see fileVersion
@@ -68,34 +68,34 @@ type replicaRecord struct {
 	flag string // the version of datadir.FlagPath when the record was read
 }
 
-// flagVersion returns the value for Opening, in the records of the process that resumes r.
-func (r *replicaRecord) flagVersion() string { return r.flag }
+// FlagVersion returns the value for Opening, in the records of the process that resumes r.
+func (r *ReplicaRecord) FlagVersion() string { return r.flag }
 
 // describes reports whether dir has the recorded replica, and not a copy.
-func (r *replicaRecord) describes(dir string) bool {
+func (r *ReplicaRecord) describes(dir string) bool {
 	if r.Opening != "" {
 		return r.Opening == fileVersion(datadir.FlagPath(dir))
 	}
-	return r.Manifest == manifestVersion(dir)
+	return r.Manifest == ManifestVersion(dir)
 }
 
-// parseRecord returns the record in dir, whoever has left it, or nil if there is none. After an error there may be one.
-func parseRecord(dir string) (*record, error) {
-	text, err := os.ReadFile(filepath.Join(dir, recordName))
+// ParseRecord returns the record in dir, whoever has left it, or nil if there is none. After an error there may be one.
+func ParseRecord(dir string) (*Record, error) {
+	text, err := os.ReadFile(filepath.Join(dir, RecordName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	r := new(record)
+	r := new(Record)
 	if isValid := json.NewDecoder(bytes.NewReader(text)).Decode(r) == nil && r.Format == recordFormat; !isValid {
 		r = nil
 	}
 	return r, nil
 }
 
-// readRecord returns the record that o has left in dir, or nil if there is none or dir is a copy. Unless the result has
+// ReadRecord returns the record that o has left in dir, or nil if there is none or dir is a copy. Unless the result has
 // a replica to resume, refusal says why.
-func readRecord(dir string, o owner) (r *record, refusal string) {
-	r, err := parseRecord(dir)
+func ReadRecord(dir string, o Owner) (r *Record, refusal string) {
+	r, err := ParseRecord(dir)
 	switch {
 	case err != nil:
 		return nil, err.Error()
@@ -112,7 +112,7 @@ func readRecord(dir string, o owner) (r *record, refusal string) {
 		return r, "the replica was not running when the former process ended, or its cluster had not granted a lock yet"
 	}
 	_, written := lstat(stamp)
-	path := filepath.Join(dir, replicaDirName)
+	path := filepath.Join(dir, ReplicaDirName)
 	r.Replica.flag = fileVersion(datadir.FlagPath(path))
 	if r.Replica.Cluster == nil || !r.Replica.describes(path) || hasChangedSince(path, written.Add(timing.MaxRecordLag)) {
 		r.Replica = nil
@@ -122,7 +122,7 @@ func readRecord(dir string, o owner) (r *record, refusal string) {
 }
 
 // describeChange says why o is no restart of former.
-func (o owner) describeChange(former owner) string {
+func (o Owner) describeChange(former Owner) string {
 	switch {
 	case o.Cluster != former.Cluster:
 		return fmt.Sprintf("Options.Cluster has changed from %q to %q", former.Cluster, o.Cluster)
@@ -134,11 +134,11 @@ func (o owner) describeChange(former owner) string {
 	return "the boot ID has changed: the machine has rebooted, or its sandbox gives each container a new boot ID"
 }
 
-// useRecorded is like use, but fails if the directory was lost, or the replica replaced after its record was read.
-func (d *directory) useRecorded(r *replicaRecord) useFunc {
+// UseRecorded is like Use, but fails if the directory was lost, or the replica replaced after its record was read.
+func (d *Directory) UseRecorded(r *ReplicaRecord) UseFunc {
 	return func(ctx context.Context, f func(path string) error) error {
 		return d.exclusively(ctx, func() error {
-			if err := d.checkReplica(); err != nil {
+			if err := d.CheckReplica(); err != nil {
 				return err
 			}
 			path := d.replicaPath()
@@ -160,8 +160,8 @@ func stampPaths(dir, version string) (present, next string) {
 	return present, next
 }
 
-// manifestVersion changes when the replica in dir starts, or is replaced by a copy.
-func manifestVersion(dir string) string {
+// ManifestVersion changes when the replica in dir starts, or is replaced by a copy.
+func ManifestVersion(dir string) string {
 	manifest, engine := datadir.Paths(dir)
 	return fileVersion(manifest) + fileVersion(engine)
 }
@@ -185,33 +185,33 @@ func hasChangedSince(dir string, t time.Time) (hasChanged bool) {
 	return hasChanged || err != nil
 }
 
-// A recordFile stays open, so that its record can be erased even after the directory was moved.
-type recordFile struct {
+// A RecordFile stays open, so that its record can be erased even after the directory was moved.
+type RecordFile struct {
 	file  *os.File
 	dir   string // in which it was opened
 	stamp string // of its record
 }
 
 // open opens the file in dir, after erasing any other that was open.
-func (f *recordFile) open(dir string) (err error) {
-	name := filepath.Join(dir, recordName)
+func (f *RecordFile) open(dir string) (err error) {
+	name := filepath.Join(dir, RecordName)
 	if f.file != nil {
 		opened, _ := f.file.Stat() // SameFile is false after an error
 		if named, _ := os.Stat(name); os.SameFile(opened, named) {
 			return nil
 		}
-		if err := f.erase(); err != nil {
+		if err := f.Erase(); err != nil {
 			return err
 		}
-		f.close()
+		f.Close()
 	}
 	f.dir = dir
 	f.file, err = os.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o600)
 	return err
 }
 
-// takeOver opens the file in dir, in which a former process has left r.
-func (f *recordFile) takeOver(dir string, r *record) error {
+// TakeOver opens the file in dir, in which a former process has left r.
+func (f *RecordFile) TakeOver(dir string, r *Record) error {
 	if err := f.open(dir); err != nil {
 		return err
 	}
@@ -219,8 +219,8 @@ func (f *recordFile) takeOver(dir string, r *record) error {
 	return nil
 }
 
-// write replaces the record.
-func (f *recordFile) write(dir string, r record) error {
+// Write replaces the record.
+func (f *RecordFile) Write(dir string, r Record) error {
 	if err := f.open(dir); err != nil {
 		return err
 	}
@@ -232,14 +232,14 @@ func (f *recordFile) write(dir string, r record) error {
 		_, err = f.file.WriteAt(text, 0)
 	}
 	if err != nil {
-		return errors.Join(err, f.erase())
+		return errors.Join(err, f.Erase())
 	}
 	f.stamp = r.Stamp
-	return errors.Join(os.RemoveAll(former), f.file.Truncate(int64(len(text)))) // readRecord ignores the rest of a longer record
+	return errors.Join(os.RemoveAll(former), f.file.Truncate(int64(len(text)))) // ReadRecord ignores the rest of a longer record
 }
 
-// erase empties the open file. It needs no free space.
-func (f *recordFile) erase() error {
+// Erase empties the open file. It needs no free space.
+func (f *RecordFile) Erase() error {
 	if f.file == nil {
 		return nil
 	}
@@ -249,23 +249,23 @@ func (f *recordFile) erase() error {
 	return f.file.Truncate(0)
 }
 
-// eraseUnopened erases the record in Options.Dir, if this process has not opened it.
-func (f *recordFile) eraseUnopened(d *directory) error {
+// EraseUnopened erases the record in Options.Dir, if this process has not opened it.
+func (f *RecordFile) EraseUnopened(d *Directory) error {
 	if f.file != nil || d.isTemporary() {
 		return nil
 	}
-	path := d.lockedPath()
+	path := d.LockedPath()
 	if path == "" {
 		return removedError(d.path) // only the path of a temporary directory changes
 	}
 	if err := f.open(path); err != nil {
 		return err
 	}
-	return f.erase()
+	return f.Erase()
 }
 
-// close closes the file, and keeps its record.
-func (f *recordFile) close() {
+// Close closes the file, and keeps its record.
+func (f *RecordFile) Close() {
 	if f.file != nil {
 		_ = f.file.Close() // nothing is buffered
 		f.file = nil

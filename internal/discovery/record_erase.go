@@ -16,7 +16,7 @@ func (in *Instance) eraseRecord() error {
 	if in.Ctx.Err() != nil { // the file may be closed
 		return in.Err()
 	}
-	err := errors.Join(in.eraseUnreadRecords(), w.file.erase())
+	err := errors.Join(in.eraseUnreadRecords(), w.file.Erase())
 	in.Changed.Notify() // recordLoop must write the known members again
 	if err == nil {
 		w.replica = nil
@@ -40,8 +40,8 @@ func (in *Instance) eraseUnreadRecords() error {
 	in.mu.Lock()
 	address := in.address
 	in.mu.Unlock()
-	if err := in.dir.eraseOrphanRecords(in.owner(address), in.cfg.Engine.NetNamespace); err != nil && in.cfg.Engine.StaysListed {
+	if err := in.dir.EraseOrphanRecords(in.owner(address), in.cfg.Engine.NetNamespace); err != nil && in.cfg.Engine.StaysListed {
 		return err
 	}
-	return in.recorder.file.eraseUnopened(in.dir)
+	return in.recorder.file.EraseUnopened(in.dir)
 }

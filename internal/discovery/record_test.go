@@ -14,7 +14,7 @@ import (
 func TestWhatIsPutBackIsNotResumed(t *testing.T) {
 	runInBubble(t, "a record that was erased", func(t *testing.T, f *fixture) {
 		a := newRestartable(f)
-		path := filepath.Join(a.dir, recordName)
+		path := filepath.Join(a.dir, RecordName)
 		text, err := os.ReadFile(path)
 		require.NoError(t, err)
 		require.NoError(t, a.eraseRecord())
@@ -23,7 +23,7 @@ func TestWhatIsPutBackIsNotResumed(t *testing.T) {
 	})
 	runInBubble(t, "a replica, while the process waits for proof", func(t *testing.T, f *fixture) {
 		a, copied := newRestartable(f), filepath.Join(t.TempDir(), "copy")
-		path := filepath.Join(a.dir, replicaDirName)
+		path := filepath.Join(a.dir, ReplicaDirName)
 		require.NoError(t, os.CopyFS(copied, os.DirFS(path)))
 		require.True(t, a.restart(time.Minute).report().Resuming)
 		require.NoError(t, os.RemoveAll(path))

@@ -12,17 +12,17 @@ import (
 // A restarted process must know the members that the former process knew. Otherwise a cached list that lacks them lets it
 // bootstrap a second cluster. See docs/design/discovery.md, "A restart keeps the known members".
 
-// knownMembers is the part of a record that has the instance's sightings.
-type knownMembers struct {
-	Members []knownMember `json:"members"`
+// KnownMembers is the part of a record that has the instance's sightings.
+type KnownMembers struct {
+	Members []KnownMember `json:"members"`
 
 	// The time at which the members had their ages.
 	LeaseClock time.Duration `json:"lease_clock"`
 	Clock      int64         `json:"clock"` // in Unix milliseconds
 }
 
-// A knownMember is a member of a cluster that the instance has followed.
-type knownMember struct {
+// A KnownMember is a member of a cluster that the instance has followed.
+type KnownMember struct {
 	Cluster report.Cluster `json:"cluster"` // without its members
 	ID      uint64         `json:"id"`
 	Address string         `json:"address"`
@@ -32,11 +32,11 @@ type knownMember struct {
 }
 
 // knownMembersLocked returns the members to record, or nil if there are none.
-func (in *Instance) knownMembersLocked() *knownMembers {
+func (in *Instance) knownMembersLocked() *KnownMembers {
 	if len(in.sightings) == 0 {
 		return nil
 	}
-	known := new(knownMembers)
+	known := new(KnownMembers)
 	for key, s := range in.sightings {
 		startedAt := s.since
 		if restartedAt, ok := in.promises[s.address]; ok { // the next process must keep this promise too
@@ -44,26 +44,26 @@ func (in *Instance) knownMembersLocked() *knownMembers {
 		}
 		c := *s.cluster
 		c.Members = nil
-		known.Members = append(known.Members, knownMember{Cluster: c, ID: key.replica, Address: s.address, Age: in.Uptime() - startedAt, MayFound: s.mayFound})
+		known.Members = append(known.Members, KnownMember{Cluster: c, ID: key.replica, Address: s.address, Age: in.Uptime() - startedAt, MayFound: s.mayFound})
 	}
-	slices.SortFunc(known.Members, func(a, b knownMember) int { return cmp.Compare(a.Address, b.Address) })
+	slices.SortFunc(known.Members, func(a, b KnownMember) int { return cmp.Compare(a.Address, b.Address) })
 	// The clocks are read after the ages, so that a pause in between makes no member look older.
 	known.LeaseClock = in.LeaseClock()
 	known.Clock = in.Clock.Now().UnixMilli()
 	return known
 }
 
-// members returns the members that r names. Release 21f55865 records only those of the hosted replica, without ages.
-func (r *record) members() knownMembers {
+// Members returns the members that r names. Release 21f55865 records only those of the hosted replica, without ages.
+func (r *Record) Members() KnownMembers {
 	if r.Known != nil {
 		return *r.Known
 	}
 	if r.Replica == nil || r.Replica.Cluster == nil {
-		return knownMembers{}
+		return KnownMembers{}
 	}
-	known := knownMembers{LeaseClock: r.Replica.LeaseClock, Clock: r.Replica.Clock}
+	known := KnownMembers{LeaseClock: r.Replica.LeaseClock, Clock: r.Replica.Clock}
 	for _, m := range r.Replica.Cluster.Members {
-		known.Members = append(known.Members, knownMember{Cluster: *r.Replica.Cluster, ID: m.ID, Address: m.Address})
+		known.Members = append(known.Members, KnownMember{Cluster: *r.Replica.Cluster, ID: m.ID, Address: m.Address})
 	}
 	return known
 }
@@ -73,12 +73,12 @@ func (r *record) members() knownMembers {
 func (in *Instance) loadKnownMembers(address string) {
 	r := in.formerRecord
 	if r == nil || r.Owner.Cluster != in.Cluster || r.Owner.Address != address {
-		r = in.dir.orphanRecord(in.owner(address)) // a wrong answer may have given this process another address first
+		r = in.dir.OrphanRecord(in.owner(address)) // a wrong answer may have given this process another address first
 	}
 	if r == nil {
 		return
 	}
-	known := r.members()
+	known := r.Members()
 	elapsed := in.LeaseClock() - known.LeaseClock
 	if r.Owner.Boot != in.cfg.Engine.BootID { // the lease clock starts again at a reboot
 		elapsed = in.Clock.Since(time.UnixMilli(known.Clock))

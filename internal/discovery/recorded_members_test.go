@@ -35,10 +35,10 @@ func TestRestartKeepsTheKnownMembers(t *testing.T) {
 		},
 		"from a record of 21f55865": func(a *restartable) {
 			a.invite(1, a.leader)
-			r, err := parseRecord(a.record().dir)
+			r, err := ParseRecord(a.record().dir)
 			require.NoError(a.t, err)
 			r.Known = nil
-			require.NoError(a.t, a.recorder.file.write(a.dir, *r))
+			require.NoError(a.t, a.recorder.file.Write(a.dir, *r))
 			a.restart(gap)
 		},
 		"after a promise to an old member": func(a *restartable) {
@@ -82,7 +82,7 @@ func TestResumptionBesideAnUnlistedMember(t *testing.T) {
 }
 
 func TestGoldenKnownMembers(t *testing.T) {
-	testenv.RequireReleasedJSON(t, "testdata/known-members-1.json", knownMembers{
-		Members: []knownMember{{Cluster: *clusterOf(1, 2), ID: 3, Address: "a:1", Age: 4}}, LeaseClock: 5, Clock: 6,
+	testenv.RequireReleasedJSON(t, "testdata/known-members-1.json", KnownMembers{
+		Members: []KnownMember{{Cluster: *clusterOf(1, 2), ID: 3, Address: "a:1", Age: 4}}, LeaseClock: 5, Clock: 6,
 	})
 }

@@ -9,8 +9,8 @@ import (
 // A recorder keeps the record of an instance up to date.
 type recorder struct {
 	mu      sync.Mutex // held from reading the instance's state until it is written; acquired before Instance.mu
-	file    recordFile
-	replica *replicaRecord // the latest that may be in the file
+	file    RecordFile
+	replica *ReplicaRecord // the latest that may be in the file
 
 	isResuming       bool // the file has the replica of a former process, which has not worked in this process yet
 	hasFormerListing bool // the file may still have the listing of a former process
@@ -19,12 +19,12 @@ type recorder struct {
 func (w *recorder) close() (isResuming bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.file.close()
+	w.file.Close()
 	return w.isResuming
 }
 
-func (in *Instance) owner(address string) owner {
-	return owner{Boot: in.cfg.Engine.BootID, Cluster: in.Cluster, Groups: in.cfg.Engine.Groups, Address: address}
+func (in *Instance) owner(address string) Owner {
+	return Owner{Boot: in.cfg.Engine.BootID, Cluster: in.Cluster, Groups: in.cfg.Engine.Groups, Address: address}
 }
 
 // loadRecord takes over from the process that had the address before, if it has left a record. The instance must listen
@@ -33,9 +33,9 @@ func (in *Instance) loadRecord(address string) {
 	w := &in.recorder
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	r, refusal := in.dir.inherit(in.owner(address))
-	if path := in.dir.lockedPath(); path != "" {
-		in.formerRecord, _ = parseRecord(path) // refusal has the error
+	r, refusal := in.dir.Inherit(in.owner(address))
+	if path := in.dir.LockedPath(); path != "" {
+		in.formerRecord, _ = ParseRecord(path) // refusal has the error
 	}
 	switch e := &in.cfg.Engine; {
 	case e.BootID == "":
@@ -49,7 +49,7 @@ func (in *Instance) loadRecord(address string) {
 	if r == nil {
 		return
 	}
-	if err := w.file.takeOver(in.dir.lockedPath(), r); err != nil {
+	if err := w.file.TakeOver(in.dir.LockedPath(), r); err != nil {
 		in.Log.Warn(notResuming, "why", err)
 		return
 	}
@@ -67,7 +67,7 @@ func (in *Instance) loadRecord(address string) {
 	}
 	w.isResuming = true
 	w.hasFormerListing = r.Listing != nil
-	in.resuming = &resumption{replicaRecord: r.Replica}
+	in.resuming = &resumption{ReplicaRecord: r.Replica}
 	if r.Replica.Attempts > maxResumeAttempts {
 		in.giveUpResumingLocked("it may crash the process: the last processes have each ended soon after they opened it")
 	}
@@ -93,7 +93,7 @@ func (in *Instance) writeRecord() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	in.mu.Lock()
-	r := record{Owner: in.owner(in.address), Age: in.ageLocked(), Keys: in.keysLocked(), Replica: in.replicaRecordLocked(), Known: in.knownMembersLocked()}
+	r := Record{Owner: in.owner(in.address), Age: in.ageLocked(), Keys: in.keysLocked(), Replica: in.replicaRecordLocked(), Known: in.knownMembersLocked()}
 	r.Crashes = in.recentCrashesLocked()
 	if in.leaving { // the next process may be a new version
 		r.Age = 0
@@ -107,11 +107,11 @@ func (in *Instance) writeRecord() error {
 		return nil
 	}
 	w.isResuming = isResuming
-	path := in.dir.lockedPath()
+	path := in.dir.LockedPath()
 	if path == "" {
-		return w.file.erase()
+		return w.file.Erase()
 	}
-	if err := w.file.write(path, r); err != nil {
+	if err := w.file.Write(path, r); err != nil {
 		return err
 	}
 	w.replica = r.Replica
@@ -133,15 +133,15 @@ func (in *Instance) keysLocked() []string {
 }
 
 // replicaRecordLocked describes the replica that a later process may resume, or returns nil.
-func (in *Instance) replicaRecordLocked() *replicaRecord {
+func (in *Instance) replicaRecordLocked() *ReplicaRecord {
 	if in.resuming != nil { // its time must stay, since a founding may have taken place since
-		return in.resuming.replicaRecord
+		return in.resuming.ReplicaRecord
 	}
 	h, f := in.hosted, &in.following
 	if h == nil || h.ctx.Err() != nil || !f.ran || !in.MayServe() {
 		return nil
 	}
-	r := &replicaRecord{
+	r := &ReplicaRecord{
 		ID: h.id, Cluster: f.cluster, Manifest: h.manifest, List: in.list.digest,
 		LeaseClock: in.LeaseClock(), Clock: in.Clock.Now().UnixMilli(),
 	}
@@ -150,7 +150,7 @@ func (in *Instance) replicaRecordLocked() *replicaRecord {
 	switch {
 	case h.reopening != nil:
 		r.Manifest = h.reopening.Manifest
-		r.Opening = h.reopening.flagVersion()
+		r.Opening = h.reopening.FlagVersion()
 	case h.manifest == "":
 		return nil
 	case h.state.Ready || lacksOnlyQuorum || ranFor > in.times.Stuck:

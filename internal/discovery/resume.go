@@ -26,13 +26,13 @@ const (
 // A resumption is a recorded replica that waits for proof that its cluster was not replaced. It ends when the instance
 // follows any cluster.
 type resumption struct {
-	*replicaRecord
+	*ReplicaRecord
 	adoptAfter time.Duration // the uptime from which it gives way to its cluster, which runs without it
 	listedAt   time.Duration // the uptime from which it could ask the listed addresses, or 0
 }
 
 // gap returns the time since the replica last ran. The wall clock also counts while a virtual machine is frozen.
-func (in *Instance) gap(r *replicaRecord) time.Duration {
+func (in *Instance) gap(r *ReplicaRecord) time.Duration {
 	return max((in.LeaseClock() - r.LeaseClock).Abs(), in.Clock.Since(time.UnixMilli(r.Clock)))
 }
 
@@ -42,7 +42,7 @@ func (in *Instance) resumeTargetsLocked() (targets []string) {
 	switch {
 	case p == nil:
 		return nil
-	case in.gap(p.replicaRecord) < in.times.ShortGap, in.doubtStaysListedLocked(p) == "":
+	case in.gap(p.ReplicaRecord) < in.times.ShortGap, in.doubtStaysListedLocked(p) == "":
 		return in.list.addresses
 	}
 	for _, m := range p.Cluster.Members {
@@ -82,14 +82,14 @@ func (in *Instance) maybeResumeLocked() {
 	if in.resumeObstacleLocked() != "" {
 		return
 	}
-	in.Log.Info("resuming the replica of the former process", "replica", p.ID, "gap", in.gap(p.replicaRecord).Round(time.Millisecond))
+	in.Log.Info("resuming the replica of the former process", "replica", p.ID, "gap", in.gap(p.ReplicaRecord).Round(time.Millisecond))
 	in.resuming = nil
 	in.followLocked(p.Cluster)
 	in.following.ran, in.carryover = true, backup.Carryover{}
-	in.hostLocked(p.ID, in.reopen(p.replicaRecord), func(cfg *ReplicaConfig) { // without Members and Join, an empty directory is an error
+	in.hostLocked(p.ID, in.reopen(p.ReplicaRecord), func(cfg *ReplicaConfig) { // without Members and Join, an empty directory is an error
 		cfg.Engine.Join = false
 	})
-	in.hosted.reopening = p.replicaRecord
+	in.hosted.reopening = p.ReplicaRecord
 }
 
 // resumeObstacleLocked says why the recorded replica must not be reopened now. It returns "" if it may, or there is none.
@@ -121,9 +121,9 @@ func (in *Instance) resumeObstacleLocked() string {
 	}.String()
 }
 
-// reopen returns the useFunc of a resumed replica. It counts the attempt in the record, so that a directory that crashes
+// reopen returns the UseFunc of a resumed replica. It counts the attempt in the record, so that a directory that crashes
 // its process does not do so for good.
-func (in *Instance) reopen(r *replicaRecord) useFunc {
+func (in *Instance) reopen(r *ReplicaRecord) UseFunc {
 	return func(ctx context.Context, f func(path string) error) error {
 		if r.Attempts == maxResumeAttempts {
 			// The program may be failing for reasons of its own. It then ends in this wait too, and its record counts no attempts.
@@ -132,7 +132,7 @@ func (in *Instance) reopen(r *replicaRecord) useFunc {
 			_ = in.writeRecord() // recordLoop reports an error
 			in.Sleep(wait, ctx.Done())
 		}
-		return in.dir.useRecorded(r)(ctx, func(path string) error {
+		return in.dir.UseRecorded(r)(ctx, func(path string) error {
 			in.mu.Lock()
 			if h := in.hosted; h != nil && h.reopening == r {
 				h.attempts = r.Attempts + 1
@@ -155,7 +155,7 @@ func (in *Instance) giveUpResumingLocked(why string) {
 // hasWitnessLocked reports whether an instance has followed the cluster throughout the gap. Any founding would have
 // needed its acceptance.
 func (in *Instance) hasWitnessLocked(p *resumption) bool {
-	gap := in.gap(p.replicaRecord)
+	gap := in.gap(p.ReplicaRecord)
 	return in.findReportLocked(func(r *report.Report) bool {
 		given := in.contacts[r.Address].promise
 		return given != nil && in.list.has(r.Address) && r.Follows(p.Cluster) && given.Following-given.Following/8 > gap // an eighth for drift
@@ -167,7 +167,7 @@ func (in *Instance) hasWitnessLocked(p *resumption) bool {
 func (in *Instance) isGapShortLocked(p *resumption) bool {
 	l := &in.list
 	switch {
-	case in.gap(p.replicaRecord) >= in.times.ShortGap, in.omissionLocked(in.possibleFoundersLocked()) != "":
+	case in.gap(p.ReplicaRecord) >= in.times.ShortGap, in.omissionLocked(in.possibleFoundersLocked()) != "":
 		return false
 	case l.digest != p.List && !l.settled(in.times.Settle/2): // one answer may be a sample
 		return false

@@ -14,15 +14,15 @@ import (
 
 const unknownNamespace = "Options.StaysListed has no effect: the kernel does not identify network namespaces, which Linux does from 5.14 on"
 
-// A listing is the time for which an instance with StaysListed has been listed without a break. It passes from process
+// A Listing is the time for which an instance with StaysListed has been listed without a break. It passes from process
 // to process within one network namespace, and is immutable.
-type listing struct {
+type Listing struct {
 	NetNamespace uint64        `json:"net_namespace"`
 	Since        time.Duration `json:"since"` // on the lease clock
 }
 
 // inheritListingLocked continues the listing of the former process, which may be nil.
-func (in *Instance) inheritListingLocked(former *listing) {
+func (in *Instance) inheritListingLocked(former *Listing) {
 	e := &in.cfg.Engine
 	wasUnlisted := in.list.addresses != nil // an earlier answer has not given this process its address
 	switch {
@@ -40,7 +40,7 @@ func (in *Instance) updateListingLocked() {
 	case !in.list.has(in.address):
 		in.listing = nil
 	case in.listing == nil && e.StaysListed && e.NetNamespace != 0:
-		in.listing = &listing{NetNamespace: e.NetNamespace, Since: in.LeaseClock()}
+		in.listing = &Listing{NetNamespace: e.NetNamespace, Since: in.LeaseClock()}
 	}
 }
 

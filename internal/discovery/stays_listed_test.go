@@ -30,7 +30,7 @@ func TestStaysListedIsRefusedWhereItLooksFalse(t *testing.T) {
 			a.restart(time.Minute)
 		},
 		"an instance resumes another cluster": func(a *restartable) {
-			a.f.open(4).resuming = &resumption{replicaRecord: &replicaRecord{Cluster: clusterOf(2, 1, 4)}}
+			a.f.open(4).resuming = &resumption{ReplicaRecord: &ReplicaRecord{Cluster: clusterOf(2, 1, 4)}}
 			a.restart(time.Minute)
 		},
 		"the former process has called Shutdown": func(a *restartable) {
@@ -68,7 +68,7 @@ func TestStaysListedGivesTheOthersTimeToAnswer(t *testing.T) {
 }
 
 func TestGoldenListing(t *testing.T) {
-	testenv.RequireReleasedJSON(t, "testdata/listing-1.json", record{
-		Crashes: 1, Listing: &listing{NetNamespace: 2, Since: 3}, Replica: &replicaRecord{RanFor: 4, Opening: "flag"},
+	testenv.RequireReleasedJSON(t, "testdata/listing-1.json", Record{
+		Crashes: 1, Listing: &Listing{NetNamespace: 2, Since: 3}, Replica: &ReplicaRecord{RanFor: 4, Opening: "flag"},
 	})
 }
