@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 )
@@ -38,7 +39,7 @@ func TestEarlyExitKeepsTheReplica(t *testing.T) {
 	})
 	runInBubble(t, "but not a copy of it", func(t *testing.T, f *fixture) {
 		a, copied := newRestartable(f), filepath.Join(t.TempDir(), "copy")
-		path := filepath.Join(a.dir, ReplicaDirName)
+		path := filepath.Join(a.dir, dir.ReplicaDirName)
 		require.NoError(t, os.CopyFS(copied, os.DirFS(path)))
 		a.endWhileOpening()
 		require.NoError(t, os.RemoveAll(path))
@@ -58,7 +59,7 @@ func TestEarlyExitKeepsTheReplica(t *testing.T) {
 	runInBubble(t, "however long ago", func(t *testing.T, f *fixture) {
 		a := newRestartable(f, inTemporaryDir)
 		left := a.kill()
-		for _, path := range []string{left, filepath.Join(left, RecordName)} { // files do not get the simulated time
+		for _, path := range []string{left, filepath.Join(left, dir.RecordName)} { // files do not get the simulated time
 			require.NoError(t, os.Chtimes(path, time.Time{}, time.Now()))
 		}
 		time.Sleep(timing.OrphanLifetime + time.Minute)
@@ -91,9 +92,11 @@ func TestRefusalToResumeIsLogged(t *testing.T) {
 	for reason, change := range map[string]func(a *restartable, left string){
 		"the boot ID has changed": func(a *restartable, _ string) { a.boot = "another" },
 		"needs the boot ID":       func(a *restartable, _ string) { a.boot = "" },
-		"has left no record":      func(a *restartable, left string) { require.NoError(a.t, os.Remove(filepath.Join(left, RecordName))) },
+		"has left no record": func(a *restartable, left string) {
+			require.NoError(a.t, os.Remove(filepath.Join(left, dir.RecordName)))
+		},
 		"files have changed": func(a *restartable, left string) {
-			_, engine := datadir.Paths(filepath.Join(left, ReplicaDirName))
+			_, engine := datadir.Paths(filepath.Join(left, dir.ReplicaDirName))
 			require.NoError(a.t, os.RemoveAll(engine))
 		},
 		"StaysListed is not set": func(*restartable, string) {},

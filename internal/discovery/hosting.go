@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/cluster/members"
+	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/link"
@@ -81,11 +82,11 @@ type hosted struct {
 	// Instance.mu guards the fields below.
 	replica   Replica // nil while it starts, and then constant
 	state     report.ReplicaState
-	stateAt   time.Duration  // uptime
-	manifest  string         // see ReplicaRecord; "" unless the replica runs
-	reopening *ReplicaRecord // of the former process, until the replica has opened or failed to
-	attempts  int            // see ReplicaRecord
-	newcomers []uint64       // as last passed to the replica
+	stateAt   time.Duration      // uptime
+	manifest  string             // see ReplicaRecord; "" unless the replica runs
+	reopening *dir.ReplicaRecord // of the former process, until the replica has opened or failed to
+	attempts  int                // see ReplicaRecord
+	newcomers []uint64           // as last passed to the replica
 	drainErr  error
 	isLast    bool // the instance is shutting down, and no other can take the only vote
 }
@@ -145,7 +146,7 @@ func (in *Instance) acceptInvitation(inv *report.Invitation, from *report.Report
 }
 
 // hostLocked starts a replica of the cluster that the instance follows. configure says how it enters that cluster.
-func (in *Instance) hostLocked(id uint64, useDir UseFunc, configure func(*ReplicaConfig)) {
+func (in *Instance) hostLocked(id uint64, useDir dir.UseFunc, configure func(*ReplicaConfig)) {
 	c := in.following.cluster
 	h := &hosted{id: id, cluster: c, retire: make(chan struct{}, 1), done: make(chan struct{}), state: report.ReplicaState{ID: id}}
 	h.ctx, h.stop = context.WithCancelCause(in.following.ctx)
@@ -168,7 +169,7 @@ func (in *Instance) hostLocked(id uint64, useDir UseFunc, configure func(*Replic
 }
 
 // host runs a replica until it stops.
-func (in *Instance) host(h *hosted, useDir UseFunc, cfg ReplicaConfig) {
+func (in *Instance) host(h *hosted, useDir dir.UseFunc, cfg ReplicaConfig) {
 	defer close(h.done)
 	err := useDir(h.ctx, func(path string) error {
 		cfg.Engine.Dir = path
@@ -177,7 +178,7 @@ func (in *Instance) host(h *hosted, useDir UseFunc, cfg ReplicaConfig) {
 			return err
 		}
 		in.Log.Debug("hosting a replica", "replica", h.id)
-		manifest := ManifestVersion(path)
+		manifest := dir.ManifestVersion(path)
 		in.mu.Lock()
 		h.replica, h.manifest = r, manifest
 		h.reopening = nil

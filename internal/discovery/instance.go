@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
@@ -48,7 +49,7 @@ type Instance struct {
 	times     timing.Times
 	id        string
 	names     hostnames
-	dir       *Directory
+	dir       *dir.Directory
 	recorder  recorder
 	schedule  raft.Schedule                  // shared with the hosted replica
 	transport atomic.Pointer[peer.Transport] // nil until the instance has an address
@@ -59,7 +60,7 @@ type Instance struct {
 
 	tableTimeout    raft.Timeout     // for the leader's table of instances
 	lookupInstances lookupFunc       // doubts the hosts file; nil on a simulated network
-	formerRecord    *Record          // what the directory had at the start, whoever left it; after New, only listLoop uses it
+	formerRecord    *dir.Record      // what the directory had at the start, whoever left it; after New, only listLoop uses it
 	checkedList     []string         // the answer by which the own name was last checked; only listLoop uses it
 	listener        *movableListener // nil until the instance listens; after New, only listLoop uses it
 
@@ -69,7 +70,7 @@ type Instance struct {
 	moving      bool          // the list has this machine under another address, which the instance takes once it hosts no replica
 	movedAt     time.Duration // the uptime at which it last changed its address; only later answers must name the new one
 	ownIP       netip.Addr    // see watchOwnIP
-	listing     *Listing      // nil without StaysListed, and while the list lacks the address
+	listing     *dir.Listing  // nil without StaysListed, and while the list lacks the address
 	hasLostIP   bool          // the machine no longer has ownIP
 	label       report.Label
 	list        list
@@ -124,7 +125,7 @@ func New(cfg Config) (*Instance, error) {
 	in.hostBackoff = backoff.Exponential{Min: in.times.MinHostBackoff, Max: in.times.MaxHostBackoff}
 	err := in.readBackup()
 	if err == nil {
-		in.dir, err = Open(cfg.Engine.Dir)
+		in.dir, err = dir.Open(cfg.Engine.Dir)
 	}
 	if err == nil {
 		if err = in.listenAsConfigured(); err != nil {

@@ -13,18 +13,3 @@ func NameAt(address string) string {
 	host, _ := os.Hostname()
 	return report.Label{Host: host}.At(address)
 }
-
-// KeepAtClose makes Close leave a temporary directory behind, as a killed process does.
-func (d *Directory) KeepAtClose() { d.parent = "" }
-
-// Path returns the directory's path, also after Close.
-func (d *Directory) Path() string { return d.path }
-
-// Break makes every later write to the open file fail.
-func (f *RecordFile) Break() error { return f.file.Close() }
-
-// NextStamp returns the path of the stamp that the next write creates in dir.
-func (f *RecordFile) NextStamp(dir string) string {
-	_, next := stampPaths(dir, f.stamp)
-	return next
-}

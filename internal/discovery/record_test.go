@@ -9,12 +9,14 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 )
 
 func TestWhatIsPutBackIsNotResumed(t *testing.T) {
 	runInBubble(t, "a record that was erased", func(t *testing.T, f *fixture) {
 		a := newRestartable(f)
-		path := filepath.Join(a.dir, RecordName)
+		path := filepath.Join(a.dir, dir.RecordName)
 		text, err := os.ReadFile(path)
 		require.NoError(t, err)
 		require.NoError(t, a.eraseRecord())
@@ -23,7 +25,7 @@ func TestWhatIsPutBackIsNotResumed(t *testing.T) {
 	})
 	runInBubble(t, "a replica, while the process waits for proof", func(t *testing.T, f *fixture) {
 		a, copied := newRestartable(f), filepath.Join(t.TempDir(), "copy")
-		path := filepath.Join(a.dir, ReplicaDirName)
+		path := filepath.Join(a.dir, dir.ReplicaDirName)
 		require.NoError(t, os.CopyFS(copied, os.DirFS(path)))
 		require.True(t, a.restart(time.Minute).report().Resuming)
 		require.NoError(t, os.RemoveAll(path))

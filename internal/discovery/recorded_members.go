@@ -6,37 +6,18 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 )
 
 // A restarted process must know the members that the former process knew. Otherwise a cached list that lacks them lets it
 // bootstrap a second cluster. See docs/design/discovery.md, "A restart keeps the known members".
 
-// KnownMembers is the part of a record that has the instance's sightings.
-type KnownMembers struct {
-	Members []KnownMember `json:"members"`
-
-	// The time at which the members had their ages.
-	LeaseClock time.Duration `json:"lease_clock"`
-	Clock      int64         `json:"clock"` // in Unix milliseconds
-}
-
-// A KnownMember is a member of a cluster that the instance has followed.
-type KnownMember struct {
-	Cluster report.Cluster `json:"cluster"` // without its members
-	ID      uint64         `json:"id"`
-	Address string         `json:"address"`
-	Age     time.Duration  `json:"age"` // a lower bound on the time since the member's process started
-
-	MayFound bool `json:"may_found,omitempty"` // it has reported that it could found a cluster
-}
-
 // knownMembersLocked returns the members to record, or nil if there are none.
-func (in *Instance) knownMembersLocked() *KnownMembers {
+func (in *Instance) knownMembersLocked() *dir.KnownMembers {
 	if len(in.sightings) == 0 {
 		return nil
 	}
-	known := new(KnownMembers)
+	known := new(dir.KnownMembers)
 	for key, s := range in.sightings {
 		startedAt := s.since
 		if restartedAt, ok := in.promises[s.address]; ok { // the next process must keep this promise too
@@ -44,27 +25,12 @@ func (in *Instance) knownMembersLocked() *KnownMembers {
 		}
 		c := *s.cluster
 		c.Members = nil
-		known.Members = append(known.Members, KnownMember{Cluster: c, ID: key.replica, Address: s.address, Age: in.Uptime() - startedAt, MayFound: s.mayFound})
+		known.Members = append(known.Members, dir.KnownMember{Cluster: c, ID: key.replica, Address: s.address, Age: in.Uptime() - startedAt, MayFound: s.mayFound})
 	}
-	slices.SortFunc(known.Members, func(a, b KnownMember) int { return cmp.Compare(a.Address, b.Address) })
+	slices.SortFunc(known.Members, func(a, b dir.KnownMember) int { return cmp.Compare(a.Address, b.Address) })
 	// The clocks are read after the ages, so that a pause in between makes no member look older.
 	known.LeaseClock = in.LeaseClock()
 	known.Clock = in.Clock.Now().UnixMilli()
-	return known
-}
-
-// Members returns the members that r names. Release 21f55865 records only those of the hosted replica, without ages.
-func (r *Record) Members() KnownMembers {
-	if r.Known != nil {
-		return *r.Known
-	}
-	if r.Replica == nil || r.Replica.Cluster == nil {
-		return KnownMembers{}
-	}
-	known := KnownMembers{LeaseClock: r.Replica.LeaseClock, Clock: r.Replica.Clock}
-	for _, m := range r.Replica.Cluster.Members {
-		known.Members = append(known.Members, KnownMember{Cluster: *r.Replica.Cluster, ID: m.ID, Address: m.Address})
-	}
 	return known
 }
 

@@ -9,9 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // The voters at hosts 3 and 4 have just started. After its restart, the instance gets a cached list without them.
@@ -35,7 +35,7 @@ func TestRestartKeepsTheKnownMembers(t *testing.T) {
 		},
 		"from a record of 21f55865": func(a *restartable) {
 			a.invite(1, a.leader)
-			r, err := ParseRecord(a.record().dir)
+			r, err := dir.ParseRecord(a.record().dir)
 			require.NoError(a.t, err)
 			r.Known = nil
 			require.NoError(a.t, a.recorder.file.Write(a.dir, *r))
@@ -79,10 +79,4 @@ func TestResumptionBesideAnUnlistedMember(t *testing.T) {
 			require.Equal(t, tt.memberHasJoin, a.resumes(1))
 		})
 	}
-}
-
-func TestGoldenKnownMembers(t *testing.T) {
-	testenv.RequireReleasedJSON(t, "testdata/known-members-1.json", KnownMembers{
-		Members: []KnownMember{{Cluster: *clusterOf(1, 2), ID: 3, Address: "a:1", Age: 4}}, LeaseClock: 5, Clock: 6,
-	})
 }

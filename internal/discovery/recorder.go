@@ -3,14 +3,15 @@ package discovery
 import (
 	"sync"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
 // A recorder keeps the record of an instance up to date.
 type recorder struct {
 	mu      sync.Mutex // held from reading the instance's state until it is written; acquired before Instance.mu
-	file    RecordFile
-	replica *ReplicaRecord // the latest that may be in the file
+	file    dir.RecordFile
+	replica *dir.ReplicaRecord // the latest that may be in the file
 
 	isResuming       bool // the file has the replica of a former process, which has not worked in this process yet
 	hasFormerListing bool // the file may still have the listing of a former process
@@ -23,8 +24,8 @@ func (w *recorder) close() (isResuming bool) {
 	return w.isResuming
 }
 
-func (in *Instance) owner(address string) Owner {
-	return Owner{Boot: in.cfg.Engine.BootID, Cluster: in.Cluster, Groups: in.cfg.Engine.Groups, Address: address}
+func (in *Instance) owner(address string) dir.Owner {
+	return dir.Owner{Boot: in.cfg.Engine.BootID, Cluster: in.Cluster, Groups: in.cfg.Engine.Groups, Address: address}
 }
 
 // loadRecord takes over from the process that had the address before, if it has left a record. The instance must listen
@@ -35,7 +36,7 @@ func (in *Instance) loadRecord(address string) {
 	defer w.mu.Unlock()
 	r, refusal := in.dir.Inherit(in.owner(address))
 	if path := in.dir.LockedPath(); path != "" {
-		in.formerRecord, _ = ParseRecord(path) // refusal has the error
+		in.formerRecord, _ = dir.ParseRecord(path) // refusal has the error
 	}
 	switch e := &in.cfg.Engine; {
 	case e.BootID == "":
@@ -93,7 +94,7 @@ func (in *Instance) writeRecord() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	in.mu.Lock()
-	r := Record{Owner: in.owner(in.address), Age: in.ageLocked(), Keys: in.keysLocked(), Replica: in.replicaRecordLocked(), Known: in.knownMembersLocked()}
+	r := dir.Record{Owner: in.owner(in.address), Age: in.ageLocked(), Keys: in.keysLocked(), Replica: in.replicaRecordLocked(), Known: in.knownMembersLocked()}
 	r.Crashes = in.recentCrashesLocked()
 	if in.leaving { // the next process may be a new version
 		r.Age = 0
@@ -133,7 +134,7 @@ func (in *Instance) keysLocked() []string {
 }
 
 // replicaRecordLocked describes the replica that a later process may resume, or returns nil.
-func (in *Instance) replicaRecordLocked() *ReplicaRecord {
+func (in *Instance) replicaRecordLocked() *dir.ReplicaRecord {
 	if in.resuming != nil { // its time must stay, since a founding may have taken place since
 		return in.resuming.ReplicaRecord
 	}
@@ -141,7 +142,7 @@ func (in *Instance) replicaRecordLocked() *ReplicaRecord {
 	if h == nil || h.ctx.Err() != nil || !f.ran || !in.MayServe() {
 		return nil
 	}
-	r := &ReplicaRecord{
+	r := &dir.ReplicaRecord{
 		ID: h.id, Cluster: f.cluster, Manifest: h.manifest, List: in.list.digest,
 		LeaseClock: in.LeaseClock(), Clock: in.Clock.Now().UnixMilli(),
 	}

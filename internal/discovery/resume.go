@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
@@ -26,13 +27,13 @@ const (
 // A resumption is a recorded replica that waits for proof that its cluster was not replaced. It ends when the instance
 // follows any cluster.
 type resumption struct {
-	*ReplicaRecord
+	*dir.ReplicaRecord
 	adoptAfter time.Duration // the uptime from which it gives way to its cluster, which runs without it
 	listedAt   time.Duration // the uptime from which it could ask the listed addresses, or 0
 }
 
 // gap returns the time since the replica last ran. The wall clock also counts while a virtual machine is frozen.
-func (in *Instance) gap(r *ReplicaRecord) time.Duration {
+func (in *Instance) gap(r *dir.ReplicaRecord) time.Duration {
 	return max((in.LeaseClock() - r.LeaseClock).Abs(), in.Clock.Since(time.UnixMilli(r.Clock)))
 }
 
@@ -123,7 +124,7 @@ func (in *Instance) resumeObstacleLocked() string {
 
 // reopen returns the UseFunc of a resumed replica. It counts the attempt in the record, so that a directory that crashes
 // its process does not do so for good.
-func (in *Instance) reopen(r *ReplicaRecord) UseFunc {
+func (in *Instance) reopen(r *dir.ReplicaRecord) dir.UseFunc {
 	return func(ctx context.Context, f func(path string) error) error {
 		if r.Attempts == maxResumeAttempts {
 			// The program may be failing for reasons of its own. It then ends in this wait too, and its record counts no attempts.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -129,9 +130,9 @@ func TestRulesOfTheRecord(t *testing.T) {
 	runInBubble(t, "copy_is_refused", func(t *testing.T, f *fixture) {
 		a, copied := newRestartable(f), t.TempDir()
 		require.NoError(t, os.CopyFS(copied, os.DirFS(a.dir)))
-		r, _ := ReadRecord(a.dir, a.owner(addr(1)))
+		r, _ := dir.ReadRecord(a.dir, a.owner(addr(1)))
 		require.NotNil(t, r)
-		r, refusal := ReadRecord(copied, a.owner(addr(1)))
+		r, refusal := dir.ReadRecord(copied, a.owner(addr(1)))
 		require.Nil(t, r)
 		require.Contains(t, refusal, "is a copy")
 	})
@@ -344,7 +345,7 @@ func TestRulesOfErasingWithStaysListed(t *testing.T) {
 	for name, place := range map[string]func(*restartable){"Dir": func(*restartable) {}, "temporary": inTemporaryDir} {
 		runInBubble(t, "unread_is_erased/"+name, func(t *testing.T, f *fixture) {
 			a := newRestartable(f, staysListed, place)
-			path := filepath.Join(a.kill(), RecordName)
+			path := filepath.Join(a.kill(), dir.RecordName)
 			require.NoError(t, os.Rename(path, path+".hidden"))
 			require.NoError(t, os.Mkdir(path, 0o700)) // even root cannot read that
 			a.start().settle(1, 2)
@@ -364,51 +365,5 @@ func TestRulesOfErasingWithStaysListed(t *testing.T) {
 		time.Sleep(time.Hour)
 		a.settle(1, 2)
 		require.ErrorContains(t, a.offer(proposedBy(2, 2), a.report()), "could still be resumed")
-	})
-}
-
-func TestRestartFindsItsTemporaryDirectory(t *testing.T) {
-	killed, own := openSharedTemp(t), Owner{Boot: "boot", Address: addr(1)}
-	var file RecordFile
-	require.NoError(t, file.Write(killed.path, Record{Owner: own, Keys: []string{"key"}}))
-	file.Close()
-	restart := func() *Directory {
-		d, err := Open("")
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, d.Close()) })
-		return d
-	}
-	r, refusal := restart().Inherit(own)
-	require.Nil(t, r, "its process still runs")
-	require.Contains(t, refusal, killed.path)
-
-	killed.unlock()
-	for _, path := range []string{killed.path, filepath.Join(killed.path, RecordName)} {
-		require.NoError(t, os.Chtimes(path, time.Time{}, time.Now().Add(-5*time.Minute)))
-	}
-	d := restart()
-	unused := d.path
-	r, _ = d.Inherit(Owner{Boot: "boot", Address: addr(2)})
-	require.Nil(t, r)
-	r, _ = d.Inherit(own)
-	require.Equal(t, []string{"key"}, r.Keys)
-	require.Equal(t, killed.path, d.LockedPath())
-	require.NoDirExists(t, unused)
-}
-
-func TestFileThatIsPutBackHasChanged(t *testing.T) {
-	dir, hourAgo := t.TempDir(), time.Now().Add(-time.Hour)
-	file := filepath.Join(dir, "segment")
-	require.NoError(t, os.WriteFile(file, nil, 0o600))
-	_, written := lstat(file)
-	written = written.Add(20 * time.Millisecond) // the directory's may be a tick later
-	require.False(t, hasChangedSince(dir, written.Add(time.Hour)))
-	testenv.Eventually(t, "the change is seen", func() bool { return os.Chtimes(file, hourAgo, hourAgo) == nil && hasChangedSince(dir, written) })
-}
-
-func TestGoldenRecord(t *testing.T) {
-	testenv.RequireReleasedJSON(t, "testdata/record-1.json", Record{
-		Format: recordFormat, Owner: Owner{Boot: "boot", Cluster: "name", Groups: 2, Address: "a:1"}, Stamp: "stamp", Age: 3, Keys: []string{"key"},
-		Replica: &ReplicaRecord{ID: 4, Cluster: clusterOf(5, 6, 4), Manifest: "manifest", List: "digest", Attempts: 7, LeaseClock: 8, Clock: 9},
 	})
 }

@@ -3,8 +3,8 @@ package discovery
 import (
 	"fmt"
 	"slices"
-	"time"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
@@ -14,15 +14,8 @@ import (
 
 const unknownNamespace = "Options.StaysListed has no effect: the kernel does not identify network namespaces, which Linux does from 5.14 on"
 
-// A Listing is the time for which an instance with StaysListed has been listed without a break. It passes from process
-// to process within one network namespace, and is immutable.
-type Listing struct {
-	NetNamespace uint64        `json:"net_namespace"`
-	Since        time.Duration `json:"since"` // on the lease clock
-}
-
 // inheritListingLocked continues the listing of the former process, which may be nil.
-func (in *Instance) inheritListingLocked(former *Listing) {
+func (in *Instance) inheritListingLocked(former *dir.Listing) {
 	e := &in.cfg.Engine
 	wasUnlisted := in.list.addresses != nil // an earlier answer has not given this process its address
 	switch {
@@ -40,7 +33,7 @@ func (in *Instance) updateListingLocked() {
 	case !in.list.has(in.address):
 		in.listing = nil
 	case in.listing == nil && e.StaysListed && e.NetNamespace != 0:
-		in.listing = &Listing{NetNamespace: e.NetNamespace, Since: in.LeaseClock()}
+		in.listing = &dir.Listing{NetNamespace: e.NetNamespace, Since: in.LeaseClock()}
 	}
 }
 

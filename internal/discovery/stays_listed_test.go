@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 )
 
 func TestStaysListedIsRefusedWhereItLooksFalse(t *testing.T) {
@@ -30,7 +30,7 @@ func TestStaysListedIsRefusedWhereItLooksFalse(t *testing.T) {
 			a.restart(time.Minute)
 		},
 		"an instance resumes another cluster": func(a *restartable) {
-			a.f.open(4).resuming = &resumption{ReplicaRecord: &ReplicaRecord{Cluster: clusterOf(2, 1, 4)}}
+			a.f.open(4).resuming = &resumption{ReplicaRecord: &dir.ReplicaRecord{Cluster: clusterOf(2, 1, 4)}}
 			a.restart(time.Minute)
 		},
 		"the former process has called Shutdown": func(a *restartable) {
@@ -64,11 +64,5 @@ func TestStaysListedGivesTheOthersTimeToAnswer(t *testing.T) {
 			synctest.Wait()
 		}
 		require.Len(t, a.opened, 1)
-	})
-}
-
-func TestGoldenListing(t *testing.T) {
-	testenv.RequireReleasedJSON(t, "testdata/listing-1.json", Record{
-		Crashes: 1, Listing: &Listing{NetNamespace: 2, Since: 3}, Replica: &ReplicaRecord{RanFor: 4, Opening: "flag"},
 	})
 }

@@ -1,4 +1,4 @@
-package discovery
+package dir
 
 import (
 	"errors"
@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testing/reporttest"
 )
 
 func TestRecordNeedsNoFreeDescriptor(t *testing.T) {
-	dir, own := t.TempDir(), Owner{Boot: "boot", Address: addr(1)}
+	dir, own := t.TempDir(), Owner{Boot: "boot", Address: reporttest.Addr(1)}
 	var file RecordFile
 	defer file.Close()
 	require.NoError(t, file.Write(dir, Record{Owner: own, Age: 1}))

@@ -1,4 +1,4 @@
-package discovery
+package dir
 
 import (
 	"errors"

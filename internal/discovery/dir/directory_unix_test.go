@@ -1,17 +1,20 @@
 //go:build unix
 
-package discovery
+package dir
 
 import (
 	"io/fs"
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/testing/reporttest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // openSharedTemp opens a temporary directory in a parent like /tmp.
@@ -74,4 +77,43 @@ func TestDirectoryReplacedByAFile(t *testing.T) {
 	require.NoError(t, os.RemoveAll(d.path))
 	require.NoError(t, os.WriteFile(d.path, nil, 0o600))
 	require.ErrorIs(t, d.CheckReplica(), errs.ErrDirectory)
+}
+
+func TestRestartFindsItsTemporaryDirectory(t *testing.T) {
+	killed, own := openSharedTemp(t), Owner{Boot: "boot", Address: reporttest.Addr(1)}
+	var file RecordFile
+	require.NoError(t, file.Write(killed.path, Record{Owner: own, Keys: []string{"key"}}))
+	file.Close()
+	restart := func() *Directory {
+		d, err := Open("")
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, d.Close()) })
+		return d
+	}
+	r, refusal := restart().Inherit(own)
+	require.Nil(t, r, "its process still runs")
+	require.Contains(t, refusal, killed.path)
+
+	killed.unlock()
+	for _, path := range []string{killed.path, filepath.Join(killed.path, RecordName)} {
+		require.NoError(t, os.Chtimes(path, time.Time{}, time.Now().Add(-5*time.Minute)))
+	}
+	d := restart()
+	unused := d.path
+	r, _ = d.Inherit(Owner{Boot: "boot", Address: reporttest.Addr(2)})
+	require.Nil(t, r)
+	r, _ = d.Inherit(own)
+	require.Equal(t, []string{"key"}, r.Keys)
+	require.Equal(t, killed.path, d.LockedPath())
+	require.NoDirExists(t, unused)
+}
+
+func TestFileThatIsPutBackHasChanged(t *testing.T) {
+	dir, hourAgo := t.TempDir(), time.Now().Add(-time.Hour)
+	file := filepath.Join(dir, "segment")
+	require.NoError(t, os.WriteFile(file, nil, 0o600))
+	_, written := lstat(file)
+	written = written.Add(20 * time.Millisecond) // the directory's may be a tick later
+	require.False(t, hasChangedSince(dir, written.Add(time.Hour)))
+	testenv.Eventually(t, "the change is seen", func() bool { return os.Chtimes(file, hourAgo, hourAgo) == nil && hasChangedSince(dir, written) })
 }

@@ -1,4 +1,4 @@
-package discovery
+package dir
 
 import (
 	"bytes"
@@ -49,6 +49,13 @@ type Owner struct {
 func (o Owner) port() string {
 	_, port, _ := net.SplitHostPort(o.Address)
 	return port
+}
+
+// A Listing is the time for which an instance with StaysListed has been listed without a break. It passes from process
+// to process within one network namespace, and is immutable.
+type Listing struct {
+	NetNamespace uint64        `json:"net_namespace"`
+	Since        time.Duration `json:"since"` // on the lease clock
 }
 
 // A ReplicaRecord describes a hosted replica at a moment when it ran. It is immutable.
@@ -147,127 +154,5 @@ func (d *Directory) UseRecorded(r *ReplicaRecord) UseFunc {
 			}
 			return f(path)
 		})
-	}
-}
-
-// stampPaths returns the paths of the two stamps in dir, beginning with one that has the given version. A stamp is an
-// empty file that is created for one record, which names its version. They alternate, so that a crash leaves a valid pair.
-func stampPaths(dir, version string) (present, next string) {
-	present, next = filepath.Join(dir, "stamp-0"), filepath.Join(dir, "stamp-1")
-	if fileVersion(present) != version {
-		return next, present
-	}
-	return present, next
-}
-
-// ManifestVersion changes when the replica in dir starts, or is replaced by a copy.
-func ManifestVersion(dir string) string {
-	manifest, engine := datadir.Paths(dir)
-	return fileVersion(manifest) + fileVersion(engine)
-}
-
-// fileVersion returns a file's inode and change time, which no copy can preserve, or "" after an error.
-func fileVersion(path string) string {
-	inode, changed := lstat(path)
-	if changed.IsZero() {
-		return ""
-	}
-	return fmt.Sprintf("%d/%d;", inode, changed.UnixNano())
-}
-
-// hasChangedSince reports whether anything in dir has changed after t, or cannot be read.
-func hasChangedSince(dir string, t time.Time) (hasChanged bool) {
-	err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
-		_, changed := lstat(path)
-		hasChanged = hasChanged || changed.After(t)
-		return err
-	})
-	return hasChanged || err != nil
-}
-
-// A RecordFile stays open, so that its record can be erased even after the directory was moved.
-type RecordFile struct {
-	file  *os.File
-	dir   string // in which it was opened
-	stamp string // of its record
-}
-
-// open opens the file in dir, after erasing any other that was open.
-func (f *RecordFile) open(dir string) (err error) {
-	name := filepath.Join(dir, RecordName)
-	if f.file != nil {
-		opened, _ := f.file.Stat() // SameFile is false after an error
-		if named, _ := os.Stat(name); os.SameFile(opened, named) {
-			return nil
-		}
-		if err := f.Erase(); err != nil {
-			return err
-		}
-		f.Close()
-	}
-	f.dir = dir
-	f.file, err = os.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o600)
-	return err
-}
-
-// TakeOver opens the file in dir, in which a former process has left r.
-func (f *RecordFile) TakeOver(dir string, r *Record) error {
-	if err := f.open(dir); err != nil {
-		return err
-	}
-	f.stamp = r.Stamp
-	return nil
-}
-
-// Write replaces the record.
-func (f *RecordFile) Write(dir string, r Record) error {
-	if err := f.open(dir); err != nil {
-		return err
-	}
-	former, stamp := stampPaths(dir, f.stamp)
-	err := createEmpty(stamp)
-	r.Format, r.Stamp = recordFormat, fileVersion(stamp)
-	text, _ := json.Marshal(r) // cannot fail for this type
-	if err == nil {
-		_, err = f.file.WriteAt(text, 0)
-	}
-	if err != nil {
-		return errors.Join(err, f.Erase())
-	}
-	f.stamp = r.Stamp
-	return errors.Join(os.RemoveAll(former), f.file.Truncate(int64(len(text)))) // ReadRecord ignores the rest of a longer record
-}
-
-// Erase empties the open file. It needs no free space.
-func (f *RecordFile) Erase() error {
-	if f.file == nil {
-		return nil
-	}
-	if stamp, _ := stampPaths(f.dir, f.stamp); f.stamp != "" && fileVersion(stamp) == f.stamp {
-		_ = os.Remove(stamp) // only a copy of the record could still use it
-	}
-	return f.file.Truncate(0)
-}
-
-// EraseUnopened erases the record in Options.Dir, if this process has not opened it.
-func (f *RecordFile) EraseUnopened(d *Directory) error {
-	if f.file != nil || d.isTemporary() {
-		return nil
-	}
-	path := d.LockedPath()
-	if path == "" {
-		return removedError(d.path) // only the path of a temporary directory changes
-	}
-	if err := f.open(path); err != nil {
-		return err
-	}
-	return f.Erase()
-}
-
-// Close closes the file, and keeps its record.
-func (f *RecordFile) Close() {
-	if f.file != nil {
-		_ = f.file.Close() // nothing is buffered
-		f.file = nil
 	}
 }

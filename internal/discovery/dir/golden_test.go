@@ -1,0 +1,27 @@
+package dir
+
+import (
+	"testing"
+
+	"github.com/quorumlock/quorumlock/internal/testing/reporttest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+)
+
+func TestGoldenRecord(t *testing.T) {
+	testenv.RequireReleasedJSON(t, "testdata/record-1.json", Record{
+		Format: recordFormat, Owner: Owner{Boot: "boot", Cluster: "name", Groups: 2, Address: "a:1"}, Stamp: "stamp", Age: 3, Keys: []string{"key"},
+		Replica: &ReplicaRecord{ID: 4, Cluster: reporttest.ClusterOf(5, 6, 4), Manifest: "manifest", List: "digest", Attempts: 7, LeaseClock: 8, Clock: 9},
+	})
+}
+
+func TestGoldenKnownMembers(t *testing.T) {
+	testenv.RequireReleasedJSON(t, "testdata/known-members-1.json", KnownMembers{
+		Members: []KnownMember{{Cluster: *reporttest.ClusterOf(1, 2), ID: 3, Address: "a:1", Age: 4}}, LeaseClock: 5, Clock: 6,
+	})
+}
+
+func TestGoldenListing(t *testing.T) {
+	testenv.RequireReleasedJSON(t, "testdata/listing-1.json", Record{
+		Crashes: 1, Listing: &Listing{NetNamespace: 2, Since: 3}, Replica: &ReplicaRecord{RanFor: 4, Opening: "flag"},
+	})
+}

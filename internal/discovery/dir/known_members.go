@@ -1,0 +1,41 @@
+package dir
+
+import (
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
+)
+
+// KnownMembers is the part of a record that has the instance's sightings.
+type KnownMembers struct {
+	Members []KnownMember `json:"members"`
+
+	// The time at which the members had their ages.
+	LeaseClock time.Duration `json:"lease_clock"`
+	Clock      int64         `json:"clock"` // in Unix milliseconds
+}
+
+// A KnownMember is a member of a cluster that the instance has followed.
+type KnownMember struct {
+	Cluster report.Cluster `json:"cluster"` // without its members
+	ID      uint64         `json:"id"`
+	Address string         `json:"address"`
+	Age     time.Duration  `json:"age"` // a lower bound on the time since the member's process started
+
+	MayFound bool `json:"may_found,omitempty"` // it has reported that it could found a cluster
+}
+
+// Members returns the members that r names. Release 21f55865 records only those of the hosted replica, without ages.
+func (r *Record) Members() KnownMembers {
+	if r.Known != nil {
+		return *r.Known
+	}
+	if r.Replica == nil || r.Replica.Cluster == nil {
+		return KnownMembers{}
+	}
+	known := KnownMembers{LeaseClock: r.Replica.LeaseClock, Clock: r.Replica.Clock}
+	for _, m := range r.Replica.Cluster.Members {
+		known.Members = append(known.Members, KnownMember{Cluster: *r.Replica.Cluster, ID: m.ID, Address: m.Address})
+	}
+	return known
+}
