@@ -144,7 +144,7 @@ func (in *Instance) leaveAddressLocked() {
 	// A cluster that never ran has no member but its founder, so nobody needs to wait for a list that names a successor.
 	f := &in.following
 	if !f.ran && f.cluster.Voters()[report.FounderID] == in.address {
-		delete(in.sightings, memberKey{f.cluster.ID, report.FounderID})
+		in.sightings.forgetFounder(f.cluster)
 		in.abandonLocked()
 	}
 }

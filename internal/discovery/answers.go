@@ -90,7 +90,8 @@ func (h *answerHistory) isOld(address string) bool {
 }
 
 // share returns the latest answer of the instance at from, or nil if it may be a sample or can replace no other.
-func (h *answerHistory) share(from string) *report.SharedAnswer {
+func (l *list) share(from string) *report.SharedAnswer {
+	h := &l.history
 	added := slices.DeleteFunc(slices.Clone(h.latest), h.isOld)
 	if h.askedAt-h.consistentSince < timing.SampleTime || len(added) == 0 || !slices.Contains(h.latest, from) {
 		return nil
@@ -102,16 +103,30 @@ func (h *answerHistory) share(from string) *report.SharedAnswer {
 func (in *Instance) latestAnswer(answer []string, askedAt time.Duration) []string {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	l := &in.list
-	l.history.record(answer, askedAt, in.times.Notice)
-	l.recordNamed(answer, askedAt) // whoever answers at a replaced address must still prevent a founding
-	if l.shared, l.sharedBy = nil, ""; in.hasLeaderLocked() {
+	in.list.noteOwn(answer, askedAt, in.times.Notice)
+	if in.hasLeaderLocked() {
 		return answer
 	}
 	direct, relayed := in.sharedAnswersLocked()
-	all, latest, members := slices.Concat(direct, relayed), answer, in.sightings.addresses()
+	return in.list.chooseLatest(answer, direct, relayed, in.sightings.addresses())
+}
+
+// noteOwn takes in the instance's own answer, before a shared answer can take its place. An earlier own answer stays the
+// latest for at most patience after it was last returned.
+func (l *list) noteOwn(answer []string, askedAt, patience time.Duration) {
+	l.history.record(answer, askedAt, patience)
+	l.recordNamed(answer, askedAt) // whoever answers at a replaced address must still prevent a founding
+	l.shared = nil
+	l.sharedBy = ""
+}
+
+// chooseLatest returns the latest among the own answer and the shared answers. It follows noteOwn. The direct answers come
+// from the instances that got them. members are the addresses that only the own answer may show to be gone.
+func (l *list) chooseLatest(own []string, direct, relayed []*report.SharedAnswer, members []string) []string {
+	all := slices.Concat(direct, relayed)
+	latest := own
 	for _, a := range all {
-		if replaces(a, answer, members) && replaces(a, latest, members) {
+		if replaces(a, own, members) && replaces(a, latest, members) {
 			latest = a.Addresses
 		}
 	}
@@ -137,7 +152,7 @@ func lowestWith(answers []*report.SharedAnswer, addresses []string) (lowest *rep
 func (in *Instance) sharedAnswersLocked() (direct, relayed []*report.SharedAnswer) {
 	// Whoever shares an answer may have to found by it. With Join, its list need not even be right.
 	if !in.cfg.Engine.Join && in.Uptime() >= in.hostAfter && in.Uptime()-in.following.quorumAt >= timing.MaxAnswerAge {
-		if own := in.list.history.share(in.address); own != nil {
+		if own := in.list.share(in.address); own != nil {
 			direct = append(direct, own)
 		}
 	}

@@ -66,6 +66,41 @@ func (all sightings) forgetBefore(c *report.Cluster) {
 	maps.DeleteFunc(all, func(_ memberKey, s *sighting) bool { return c.NewerThan(s.cluster) })
 }
 
+// forgetFounder drops the first member of c.
+func (all sightings) forgetFounder(c *report.Cluster) { delete(all, memberKey{c.ID, report.FounderID}) }
+
+// A member is the part of a sighting that outlasts a restart.
+type member struct {
+	Cluster  *report.Cluster
+	ID       uint64
+	Address  string
+	Since    time.Duration // see sighting
+	MayFound bool
+}
+
+// members returns the members for the instance's record.
+func (all sightings) members() (members []member) {
+	for key, s := range all {
+		members = append(members, member{Cluster: s.cluster, ID: key.replica, Address: s.address, Since: s.since, MayFound: s.mayFound})
+	}
+	return members
+}
+
+// addRecorded adds a member from the record of a former process, unless the member is known already.
+func (all sightings) addRecorded(m member) {
+	key := memberKey{m.Cluster.ID, m.ID}
+	if all[key] == nil {
+		all[key] = &sighting{cluster: m.Cluster, address: m.Address, since: m.Since, isFromRecord: true, mayFound: m.MayFound}
+	}
+}
+
+// likelyFounders leaves out the members from the record that have never reported that they could found a cluster.
+func (all sightings) likelyFounders() sightings {
+	members := maps.Clone(all)
+	maps.DeleteFunc(members, func(_ memberKey, s *sighting) bool { return s.isFromRecord && !s.mayFound })
+	return members
+}
+
 // learn takes in what r says about the members of its cluster. own is this instance's list.
 func (all sightings) learn(r *report.Report, own *list, now time.Duration) {
 	for id, reported := range r.Sightings {

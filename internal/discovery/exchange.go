@@ -112,7 +112,7 @@ func (in *Instance) reportLocked() *report.Report {
 		r.Recorded = in.resuming.Cluster.ID
 	}
 	if r.Replica != nil || r.Cluster != nil && !in.hasLeaderLocked() {
-		r.Sightings = in.sightings.report(r.Cluster, &in.list, r.Uptime)
+		r.Sightings = in.sightings.report(r.Cluster, in.list, r.Uptime)
 	}
 	if r.Replica != nil {
 		r.Sightings[r.Replica.ID] = report.Sighting{Age: r.Uptime - in.movedAt, List: r.List}

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -35,7 +36,7 @@ var (
 
 // listOf returns the list that results from one answer.
 func listOf(askedAt time.Duration, hosts ...int) *list {
-	l := new(list)
+	l := newList(timing.MaxAnswerAge)
 	l.record(addrs(hosts...), nil, askedAt, 2*time.Second)
 	return l
 }

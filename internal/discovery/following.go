@@ -83,7 +83,7 @@ func (in *Instance) learnLocked(r *report.Report, listsUs bool) {
 	if r.Cluster.Version > f.cluster.Version {
 		in.setClusterLocked(r.Cluster)
 	}
-	in.sightings.learn(r, &in.list, in.Uptime())
+	in.sightings.learn(r, in.list, in.Uptime())
 	if r.HasQuorum() {
 		in.revision++
 		if leader := r.Replica.Voters[r.Replica.Leader]; leader != f.leader && !in.deniesQuorumLocked(leader, r) {
@@ -176,7 +176,7 @@ func (in *Instance) listsAllowLocked(r *report.Report, listsUs, isMerge bool) bo
 	case isMerge:
 		return r.Cluster.NewerThan(f.cluster) && in.mayMergeLocked(r)
 	}
-	return mayFollow(r, &in.list, listsUs)
+	return mayFollow(r, in.list, listsUs)
 }
 
 // hasLowerTokensLocked reports whether the cluster in r grants tokens below one that the instance has seen in another.

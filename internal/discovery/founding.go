@@ -26,7 +26,7 @@ import (
 func (in *Instance) founderLocked() string {
 	// While instances come and go, one that shares its answer is old, and so likelier to outlast the grace period. The
 	// lowest address first tells them of each other.
-	if l := &in.list; l.has(l.sharedBy) && l.settled(in.times.Unit) {
+	if l := in.list; l.has(l.sharedBy) && l.settled(in.times.Unit) {
 		return l.sharedBy
 	}
 	for _, address := range in.list.addresses {
@@ -67,7 +67,7 @@ func (in *Instance) isFounderLocked() bool {
 
 // obstacleLocked says why this instance would not agree to a new cluster, or "" if it would.
 func (in *Instance) obstacleLocked() string {
-	l, f, settle := &in.list, &in.following, in.times.Settle
+	l, f, settle := in.list, &in.following, in.times.Settle
 	switch {
 	case in.leaving:
 		return "it is shutting down"
@@ -77,7 +77,7 @@ func (in *Instance) obstacleLocked() string {
 		return fmt.Sprintf("it is waiting up to %v for a leader of its cluster", settle)
 	case in.listProblemLocked() != "":
 		return in.listProblemLocked()
-	case l.changes > sampleChanges:
+	case l.keepsChanging():
 		return health.Advise("the discovery list keeps changing", "Check that each lookup returns all instances, not a sample")
 	case !l.settled(settle):
 		return health.Advise("the discovery list is new or has just changed", fmt.Sprintf("Wait: the list must stay the same for %v", settle))
@@ -87,7 +87,7 @@ func (in *Instance) obstacleLocked() string {
 
 // omissionLocked names an instance that the list lacks although it may be running, or returns "".
 func (in *Instance) omissionLocked(members sightings) string {
-	l := &in.list
+	l := in.list
 	if r := in.findReportLocked(func(r *report.Report) bool { return !l.has(r.Address) && in.mayBelongLocked(r) }); r != nil {
 		return health.Advise(r.Name()+" is running, but is missing from the discovery list",
 			health.ListAdvice+". If that instance belongs to another deployment, give each deployment its own Options.Cluster")
@@ -114,7 +114,7 @@ func (in *Instance) maybeFoundLocked() {
 		}
 	}
 	switch {
-	case len(silent) > 0 && (own.Obstacle == "" || in.list.changes <= sampleChanges):
+	case len(silent) > 0 && (own.Obstacle == "" || !in.list.keepsChanging()):
 		in.waiting = in.silenceObstacleLocked(silent)
 	case own.CannotFound:
 		in.waiting = health.Advise(fmt.Sprintf("%s cannot host a replica: %v", own.Name(), in.hostErr), health.DirAdvice)

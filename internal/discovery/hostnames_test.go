@@ -11,7 +11,7 @@ import (
 
 func TestNamesAreBounded(t *testing.T) {
 	in := new(Instance)
-	in.names.byAddress, in.list.addresses = make(map[string]report.Label), addrs(1)
+	in.names.byAddress, in.list = make(map[string]report.Label), listOf(1, 1)
 	const last = 2 * maxNamedReplicas
 	for id := uint64(2); id <= last; id++ {
 		in.learnNamesLocked(&report.Report{

@@ -73,7 +73,7 @@ type Instance struct {
 	listing     *dir.Listing  // nil without StaysListed, and while the list lacks the address
 	hasLostIP   bool          // the machine no longer has ownIP
 	label       report.Label
-	list        list
+	list        *list
 	contacts    map[string]*contact // the other instances, by address
 	turn        int                 // position in the list of the next address to try in a search
 	searchAfter time.Duration       // the uptime at which that one is due
@@ -115,11 +115,11 @@ func New(cfg Config) (*Instance, error) {
 		wake: make(chan struct{}, 1), replan: make(chan struct{}, 1), joined: make(chan struct{}),
 	}
 	in.times = timing.Derive(in.Env)
-	in.list.rooted, in.clocks.compared = make(map[string]bool), make(chan struct{})
+	in.list = newList(in.times.AnswerAge)
+	in.clocks.compared = make(chan struct{})
 	hostname, _ := os.Hostname() // without one, the address names the instance
 	in.label.Host, in.names.byAddress = cmp.Or(cfg.Engine.Host, hostname), make(map[string]report.Label)
 	in.tableTimeout.MaxFactor = 4 // a page has other reads to make
-	in.list.maxAge = in.times.AnswerAge
 	in.cfg.Engine.Schedule = &in.schedule
 	in.lookUpAsListed()
 	in.hostBackoff = backoff.Exponential{Min: in.times.MinHostBackoff, Max: in.times.MaxHostBackoff}

@@ -166,7 +166,7 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 		s.HighestID = max(s.HighestID, id)
 	}
 	level, own := in.observed.level(), in.reportLocked()
-	isFollowable := mayFollow(own, &in.list, true /* listsUs */) // by an instance with the same list
+	isFollowable := mayFollow(own, in.list, true /* listsUs */) // by an instance with the same list
 	listsDiffer := false
 	for _, address := range in.list.addresses {
 		switch r, contact := in.reportFromLocked(address), in.contacts[address]; {

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"strings"
@@ -12,7 +13,6 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
-	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -41,9 +41,15 @@ type list struct {
 	sharedBy string               // the lowest address that is known to share such an answer, or ""
 }
 
-// answerAge returns how long a founding must suspect an answer of being out of date.
-func (l *list) answerAge() time.Duration { return cmp.Or(l.maxAge, timing.MaxAnswerAge) }
+// newList returns a list without an answer. Its answers may be out of date by answerAge.
+func newList(answerAge time.Duration) *list {
+	return &list{maxAge: answerAge, lastNamed: make(map[string]time.Duration), rooted: make(map[string]bool)}
+}
 
+// answerAge returns how long a founding must suspect an answer of being out of date.
+func (l *list) answerAge() time.Duration { return l.maxAge }
+
+// has reports whether the last usable answer names address.
 func (l *list) has(address string) bool {
 	_, found := slices.BinarySearch(l.addresses, address)
 	return found
@@ -78,15 +84,25 @@ func (l *list) record(addresses []string, err error, askedAt, settle time.Durati
 }
 
 func (l *list) recordNamed(addresses []string, askedAt time.Duration) {
-	if l.lastNamed == nil {
-		l.lastNamed = make(map[string]time.Duration)
-	}
 	for _, address := range addresses {
 		l.lastNamed[address] = askedAt
 	}
 }
 
+// settled reports whether the answers have had the same addresses, and no error, for the given time.
 func (l *list) settled(settle time.Duration) bool { return l.since != 0 && l.askedAt-l.since >= settle }
+
+// keepsChanging reports whether the answers look like samples, since they change without ever settling.
+func (l *list) keepsChanging() bool { return l.changes > sampleChanges }
+
+// namedAt returns when an answer has last named address, if that is still remembered.
+func (l *list) namedAt(address string) (at time.Duration, ok bool) {
+	at, ok = l.lastNamed[address]
+	return at, ok
+}
+
+// remembered returns the addresses that any answer has named, until they are forgotten.
+func (l *list) remembered() []string { return slices.Collect(maps.Keys(l.lastNamed)) }
 
 // wasNamed reports whether an answer has named address, which is still remembered.
 func (l *list) wasNamed(address string) bool {
@@ -94,6 +110,7 @@ func (l *list) wasNamed(address string) bool {
 	return ok
 }
 
+// forget drops what is remembered of an address that has left the list.
 func (l *list) forget(address string) {
 	host, _, _ := net.SplitHostPort(address)
 	delete(l.lastNamed, address)
@@ -109,6 +126,14 @@ func (l *list) recordRooted(answer []string) {
 			l.rooted[name] = true
 		}
 	}
+}
+
+// hostAsListed returns host with the trailing dot that an answer gave it, if any.
+func (l *list) hostAsListed(host string) string {
+	if l.rooted[host] {
+		return host + "."
+	}
+	return host
 }
 
 // problem says what is wrong with the list of the instance at address, or "" if nothing is. address is "" if the

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
 func TestListSettles(t *testing.T) {
@@ -25,7 +27,7 @@ func TestListSettles(t *testing.T) {
 		{"long after an error", [][]int{{1}, nil, {1}, {1}, {1}}, []int{1}, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			var l list
+			l := newList(timing.MaxAnswerAge)
 			for i, hosts := range tt.answers {
 				var err error
 				if hosts == nil {

@@ -38,10 +38,7 @@ func (in *Instance) lookUpAsListed() {
 func (in *Instance) hostAsListed(host string) string {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.list.rooted[host] {
-		return host + "."
-	}
-	return host
+	return in.list.hostAsListed(host)
 }
 
 // ipOf returns the IP address in address, or the zero value if it has a name.

@@ -58,7 +58,7 @@ func (in *Instance) hasOnlyVoteLocked() bool {
 // isIsolatedLocked reports whether this instance has the only vote, reaches no other, and may have been dropped from the
 // list. It keeps its quorum then, while the others may found a cluster.
 func (in *Instance) isIsolatedLocked() bool {
-	l, f := &in.list, &in.following
+	l, f := in.list, &in.following
 	if in.cfg.Engine.Join || !in.hasOnlyVoteLocked() {
 		return false
 	}
@@ -79,7 +79,7 @@ func (in *Instance) hasNoSuccessorLocked(since time.Duration) bool {
 	isRead := in.list.askedAt >= since || in.cfg.Engine.Join && in.list.err != nil // with Join, only an operator starts a successor
 	return isRead && !slices.ContainsFunc(in.list.addresses, func(address string) bool {
 		c, r := in.contacts[address], in.reportFromLocked(address)
-		return address != in.address && (c == nil || c.triedAt < since || r != nil && in.showsRivalLocked(r) && isListed(r, &in.list))
+		return address != in.address && (c == nil || c.triedAt < since || r != nil && in.showsRivalLocked(r) && isListed(r, in.list))
 	})
 }
 

@@ -2,7 +2,6 @@ package discovery
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"time"
 
@@ -18,14 +17,14 @@ func (in *Instance) knownMembersLocked() *dir.KnownMembers {
 		return nil
 	}
 	known := new(dir.KnownMembers)
-	for key, s := range in.sightings {
-		startedAt := s.since
-		if restartedAt, ok := in.promises[s.address]; ok { // the next process must keep this promise too
+	for _, m := range in.sightings.members() {
+		startedAt := m.Since
+		if restartedAt, ok := in.promises[m.Address]; ok { // the next process must keep this promise too
 			startedAt = max(startedAt, restartedAt)
 		}
-		c := *s.cluster
+		c := *m.Cluster
 		c.Members = nil
-		known.Members = append(known.Members, dir.KnownMember{Cluster: c, ID: key.replica, Address: s.address, Age: in.Uptime() - startedAt, MayFound: s.mayFound})
+		known.Members = append(known.Members, dir.KnownMember{Cluster: c, ID: m.ID, Address: m.Address, Age: in.Uptime() - startedAt, MayFound: m.MayFound})
 	}
 	slices.SortFunc(known.Members, func(a, b dir.KnownMember) int { return cmp.Compare(a.Address, b.Address) })
 	// The clocks are read after the ages, so that a pause in between makes no member look older.
@@ -54,9 +53,7 @@ func (in *Instance) loadKnownMembers(address string) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for _, m := range known.Members {
-		if key := (memberKey{m.Cluster.ID, m.ID}); in.sightings[key] == nil {
-			in.sightings[key] = &sighting{cluster: &m.Cluster, address: m.Address, since: recordedAt - m.Age, isFromRecord: true, mayFound: m.MayFound}
-		}
+		in.sightings.addRecorded(member{Cluster: &m.Cluster, ID: m.ID, Address: m.Address, Since: recordedAt - m.Age, MayFound: m.MayFound})
 	}
 }
 
@@ -66,7 +63,5 @@ func (in *Instance) possibleFoundersLocked() sightings {
 	if !in.cfg.Engine.Join {
 		return in.sightings
 	}
-	members := maps.Clone(in.sightings)
-	maps.DeleteFunc(members, func(_ memberKey, s *sighting) bool { return s.isFromRecord && !s.mayFound })
-	return members
+	return in.sightings.likelyFounders()
 }

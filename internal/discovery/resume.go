@@ -107,7 +107,7 @@ func (in *Instance) resumeObstacleLocked() string {
 		return "the process has just started, or was paused"
 	}
 	isSuccessor := func(r *report.Report) bool {
-		return !r.Follows(p.Cluster) && in.showsRivalLocked(r) && isListed(r, &in.list)
+		return !r.Follows(p.Cluster) && in.showsRivalLocked(r) && isListed(r, in.list)
 	}
 	if r := in.findReportLocked(isSuccessor); r != nil { // a wrong list may have led to a founding without the witness
 		return "another cluster is running at " + r.Name()
@@ -166,7 +166,7 @@ func (in *Instance) hasWitnessLocked(p *resumption) bool {
 // isGapShortLocked reports whether a cluster that was founded in the gap would still be in its grace period, and all
 // instances answer that there is none. It demands as much of the list as a founding does.
 func (in *Instance) isGapShortLocked(p *resumption) bool {
-	l := &in.list
+	l := in.list
 	switch {
 	case in.gap(p.ReplicaRecord) >= in.times.ShortGap, in.omissionLocked(in.possibleFoundersLocked()) != "":
 		return false

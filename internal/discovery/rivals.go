@@ -1,7 +1,6 @@
 package discovery
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
@@ -46,13 +45,13 @@ func mayFollow(r *report.Report, l *list, listsUs bool) bool {
 // mayMergeLocked reports whether the cluster in r and this instance's list each other.
 func (in *Instance) mayMergeLocked(r *report.Report) bool {
 	c, isSingle := in.contacts[r.Address], len(in.following.cluster.Members) == 1
-	return c.listsUs && c.listsOurCluster && isListed(r, &in.list) && (!isSingle || mayFollow(r, &in.list, c.listsUs))
+	return c.listsUs && c.listsOurCluster && isListed(r, in.list) && (!isSingle || mayFollow(r, in.list, c.listsUs))
 }
 
 // mayBelongLocked reports whether the sender of r, its latest report, may be of this deployment.
 func (in *Instance) mayBelongLocked(r *report.Report) bool {
-	l := &in.list
-	namedAt, wasNamed := l.lastNamed[r.Address]
+	l := in.list
+	namedAt, wasNamed := l.namedAt(r.Address)
 	switch {
 	case in.contacts[r.Address].listsUs, in.sightings.knows(r.Cluster), wasNamed && l.askedAt-namedAt <= timing.ListMemory:
 		return true
@@ -117,7 +116,7 @@ func (in *Instance) yieldLocked(r *report.Report) {
 			in.Log.Warn("another cluster is running: giving up the new one", "address", r.Address, "instance", r.Name())
 			in.stopFoundingLocked()
 		}
-	case in.showsRivalLocked(r) && isListed(r, &in.list) && !mostMembers(f.cluster, in.mayBeListedLocked):
+	case in.showsRivalLocked(r) && isListed(r, in.list) && !mostMembers(f.cluster, in.mayBeListedLocked):
 		in.Log.Warn("the list names another cluster in place of this instance's: giving up its locks", "address", r.Address, "instance", r.Name())
 		in.abandonLocked()
 	}
@@ -131,7 +130,7 @@ func (in *Instance) mayBeListedLocked(address string) bool {
 // delistedLocked returns the addresses that have left the list and are due for an exchange. Those that fail are tried
 // less often, since most have ended.
 func (in *Instance) delistedLocked() []string {
-	return slices.DeleteFunc(slices.Collect(maps.Keys(in.list.lastNamed)), func(address string) bool {
+	return slices.DeleteFunc(in.list.remembered(), func(address string) bool {
 		c := in.contacts[address]
 		return in.list.has(address) || c != nil && c.err != nil && in.Uptime()-c.calledAt < in.times.Unit
 	})
@@ -143,7 +142,8 @@ func (in *Instance) forgetDelistedLocked() {
 	if f := &in.following; in.hasLeaderLocked() && f.ran {
 		memory = timing.ListMemory
 	}
-	for address, namedAt := range in.list.lastNamed {
+	for _, address := range in.list.remembered() {
+		namedAt, _ := in.list.namedAt(address)
 		if in.list.askedAt-namedAt <= memory || slices.Contains(in.sightings.addresses(), address) {
 			continue
 		}

@@ -221,7 +221,7 @@ func (in *Instance) foundingObstacleLocked() (health.Cause, string) {
 	}
 	founder := in.founderLocked()
 	switch r := in.reportFromLocked(founder); {
-	case in.list.changes > sampleChanges:
+	case in.list.keepsChanging():
 		return health.BadList, in.obstacleLocked()
 	case r == nil:
 		silent := in.silentAddressesLocked()
