@@ -16,11 +16,11 @@ import (
 // will do.
 func (in *Instance) watchOwnIP(address string) {
 	var ip netip.Addr
-	switch e, isName := &in.cfg.Engine, !ipOf(address).IsValid(); {
+	switch e, isName := &in.cfg.Engine, !IPOf(address).IsValid(); {
 	case isName && e.Listen == e.Address: // the instance has bound the name
-		ip = ipOf(in.listener.Addr().String())
+		ip = IPOf(in.listener.Addr().String())
 	case e.Address == "":
-		ip = ipOf(address)
+		ip = IPOf(address)
 	}
 	if isOwn, err := in.ownIPs(); err != nil || !isOwn(ip) { // some sandboxes hide their interfaces
 		ip = netip.Addr{}
@@ -53,7 +53,7 @@ func (in *Instance) ownIPLoop() {
 // bindNameAgain listens at the new IP address of an instance that is listed by name. Its replica keeps running, since the
 // other instances know it by that name.
 func (in *Instance) bindNameAgain(address string) error {
-	lost := ipOf(in.listener.Addr().String())
+	lost := IPOf(in.listener.Addr().String())
 	ips := in.resolve(in.cfg.Engine.Lookup, address)
 	if len(ips) == 0 || slices.Contains(ips, lost) || slices.ContainsFunc(ips, netip.Addr.IsLoopback) {
 		return fmt.Errorf("this machine no longer has the address %v, and %s does not resolve to a new one yet", lost, address)
@@ -70,14 +70,14 @@ func (in *Instance) bindNameAgain(address string) error {
 // case, a listed address of this machine may be meant for another instance.
 func (in *Instance) replaceUnlistedAddress(address string, listed []string) error {
 	alternatives := in.alternativesTo(address, listed)
-	if isLoopback(address) && !slices.ContainsFunc(listed, isLoopback) {
+	if IsLoopback(address) && !slices.ContainsFunc(listed, IsLoopback) {
 		return in.moveNow(alternatives)
 	}
-	isSameFamily := func(other string) bool { return ipOf(other).Is4() == ipOf(address).Is4() }
+	isSameFamily := func(other string) bool { return IPOf(other).Is4() == IPOf(address).Is4() }
 	return in.moveAfterHandover(address, slices.DeleteFunc(alternatives, isSameFamily))
 }
 
-func isLoopback(address string) bool { return ipOf(address).IsLoopback() }
+func IsLoopback(address string) bool { return IPOf(address).IsLoopback() }
 
 // alternativesTo returns the listed IP addresses of this machine that could take the place of address.
 func (in *Instance) alternativesTo(address string, listed []string) []string {
@@ -92,7 +92,7 @@ func (in *Instance) alternativesTo(address string, listed []string) []string {
 			continue
 		}
 		// Every instance would find itself at a loopback address, and bootstrap a cluster of its own.
-		leavesNetwork := isLoopback(candidate) && !isLoopback(address)
+		leavesNetwork := IsLoopback(candidate) && !IsLoopback(address)
 		if !leavesNetwork && accepts(cmp.Or(in.cfg.Engine.Listen, candidate), candidate) {
 			candidates = append(candidates, candidate)
 		}
@@ -121,8 +121,8 @@ func (in *Instance) moveAfterHandover(address string, alternatives []string) err
 	in.mu.Lock()
 	h := in.hosted
 	// A voter first hands over its vote, which one odd answer must not cause.
-	in.moving = len(alternatives) > 0 && h != nil && !in.list.has(address) && in.list.settled(timing.MaxAnswerAge)
-	if in.moving && in.list.settled(timing.MaxAnswerAge+in.times.Stuck) { // there is no quorum, or no substitute
+	in.moving = len(alternatives) > 0 && h != nil && !in.list.Has(address) && in.list.Settled(timing.MaxAnswerAge)
+	if in.moving && in.list.Settled(timing.MaxAnswerAge+in.times.Stuck) { // there is no quorum, or no substitute
 		h.stop(errAbandoned)
 	}
 	in.mu.Unlock()
@@ -144,7 +144,7 @@ func (in *Instance) leaveAddressLocked() {
 	// A cluster that never ran has no member but its founder, so nobody needs to wait for a list that names a successor.
 	f := &in.following
 	if !f.ran && f.cluster.Voters()[report.FounderID] == in.address {
-		in.sightings.forgetFounder(f.cluster)
+		in.sightings.ForgetFounder(f.cluster)
 		in.abandonLocked()
 	}
 }

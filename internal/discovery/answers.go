@@ -18,12 +18,12 @@ func replaces(a *report.SharedAnswer, answer, members []string) bool {
 	if !slices.Contains(answer, a.From) {
 		return false
 	}
-	added, removed := without(a.Addresses, answer), without(answer, a.Addresses)
-	return len(added) > 0 && len(without(added, a.Added)) == 0 && len(without(removed, without(a.Removed, members))) == 0
+	added, removed := Without(a.Addresses, answer), Without(answer, a.Addresses)
+	return len(added) > 0 && len(Without(added, a.Added)) == 0 && len(Without(removed, Without(a.Removed, members))) == 0
 }
 
-// without returns the addresses that are not among the others, which must be sorted.
-func without(addresses, others []string) []string {
+// Without returns the addresses that are not among the others, which must be sorted.
+func Without(addresses, others []string) []string {
 	return slices.DeleteFunc(slices.Clone(addresses), func(address string) bool {
 		_, found := slices.BinarySearch(others, address)
 		return found
@@ -79,7 +79,7 @@ func (h *answerHistory) record(answer []string, askedAt, patience time.Duration)
 }
 
 func (h *answerHistory) mayPrecedeLatest(answer []string) bool {
-	missing := without(h.latest, answer)
+	missing := Without(h.latest, answer)
 	return len(missing) > 0 && !slices.ContainsFunc(missing, h.isOld)
 }
 
@@ -89,40 +89,40 @@ func (h *answerHistory) isOld(address string) bool {
 	return times == nil || h.askedAt-times.first >= timing.MaxAnswerAge
 }
 
-// share returns the latest answer of the instance at from, or nil if it may be a sample or can replace no other.
-func (l *list) share(from string) *report.SharedAnswer {
+// Share returns the latest answer of the instance at from, or nil if it may be a sample or can replace no other.
+func (l *List) Share(from string) *report.SharedAnswer {
 	h := &l.history
 	added := slices.DeleteFunc(slices.Clone(h.latest), h.isOld)
 	if h.askedAt-h.consistentSince < timing.SampleTime || len(added) == 0 || !slices.Contains(h.latest, from) {
 		return nil
 	}
-	return &report.SharedAnswer{From: from, Addresses: h.latest, Added: added, Removed: without(slices.Sorted(maps.Keys(h.named)), h.latest)}
+	return &report.SharedAnswer{From: from, Addresses: h.latest, Added: added, Removed: Without(slices.Sorted(maps.Keys(h.named)), h.latest)}
 }
 
-// latestAnswer returns the answer that was requested at askedAt or, during a long outage, a later one in its place.
+// latestAnswer returns the answer that was requested at AskedAt or, during a long outage, a later one in its place.
 func (in *Instance) latestAnswer(answer []string, askedAt time.Duration) []string {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.list.noteOwn(answer, askedAt, in.times.Notice)
+	in.list.NoteOwn(answer, askedAt, in.times.Notice)
 	if in.hasLeaderLocked() {
 		return answer
 	}
 	direct, relayed := in.sharedAnswersLocked()
-	return in.list.chooseLatest(answer, direct, relayed, in.sightings.addresses())
+	return in.list.ChooseLatest(answer, direct, relayed, in.sightings.Addresses())
 }
 
-// noteOwn takes in the instance's own answer, before a shared answer can take its place. An earlier own answer stays the
+// NoteOwn takes in the instance's own answer, before a shared answer can take its place. An earlier own answer stays the
 // latest for at most patience after it was last returned.
-func (l *list) noteOwn(answer []string, askedAt, patience time.Duration) {
+func (l *List) NoteOwn(answer []string, askedAt, patience time.Duration) {
 	l.history.record(answer, askedAt, patience)
 	l.recordNamed(answer, askedAt) // whoever answers at a replaced address must still prevent a founding
-	l.shared = nil
-	l.sharedBy = ""
+	l.Shared = nil
+	l.SharedBy = ""
 }
 
-// chooseLatest returns the latest among the own answer and the shared answers. It follows noteOwn. The direct answers come
+// ChooseLatest returns the latest among the own answer and the shared answers. It follows NoteOwn. The direct answers come
 // from the instances that got them. members are the addresses that only the own answer may show to be gone.
-func (l *list) chooseLatest(own []string, direct, relayed []*report.SharedAnswer, members []string) []string {
+func (l *List) ChooseLatest(own []string, direct, relayed []*report.SharedAnswer, members []string) []string {
 	all := slices.Concat(direct, relayed)
 	latest := own
 	for _, a := range all {
@@ -131,9 +131,9 @@ func (l *list) chooseLatest(own []string, direct, relayed []*report.SharedAnswer
 		}
 	}
 	// An answer is relayed only once, so it vanishes when the instance that got it stops sharing it.
-	l.shared = lowestWith(direct, latest)
+	l.Shared = lowestWith(direct, latest)
 	if a := lowestWith(all, latest); a != nil {
-		l.sharedBy = a.From
+		l.SharedBy = a.From
 	}
 	return latest
 }
@@ -152,16 +152,16 @@ func lowestWith(answers []*report.SharedAnswer, addresses []string) (lowest *rep
 func (in *Instance) sharedAnswersLocked() (direct, relayed []*report.SharedAnswer) {
 	// Whoever shares an answer may have to found by it. With Join, its list need not even be right.
 	if !in.cfg.Engine.Join && in.Uptime() >= in.hostAfter && in.Uptime()-in.following.quorumAt >= timing.MaxAnswerAge {
-		if own := in.list.share(in.address); own != nil {
+		if own := in.list.Share(in.address); own != nil {
 			direct = append(direct, own)
 		}
 	}
-	for _, address := range without(slices.Sorted(maps.Keys(in.contacts)), []string{in.address}) {
+	for _, address := range Without(slices.Sorted(maps.Keys(in.contacts)), []string{in.address}) {
 		r := in.reportFromLocked(address)
 		if r == nil || r.Answer == nil {
 			continue
 		}
-		switch canonical, err := normalize(r.Answer.Addresses); {
+		switch canonical, err := Normalize(r.Answer.Addresses); {
 		case err != nil || !slices.Equal(canonical, r.Answer.Addresses):
 		case r.Answer.From == address:
 			direct = append(direct, r.Answer)

@@ -221,9 +221,9 @@ func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream
 func (in *Instance) withReport(m report.Message, address string) report.Message {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	m.Report, m.ListsYou, m.Stalled = in.reportLocked(), in.list.has(address), in.rollout.stalled
+	m.Report, m.ListsYou, m.Stalled = in.reportLocked(), in.list.Has(address), in.rollout.stalled
 	if c := in.contacts[address]; c != nil && c.report != nil {
-		m.ListsYourCluster, m.Promise = mostMembers(c.report.Cluster, in.list.has), in.promiseLocked(c)
+		m.ListsYourCluster, m.Promise = mostMembers(c.report.Cluster, in.list.Has), in.promiseLocked(c)
 	}
 	return m
 }

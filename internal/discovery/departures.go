@@ -35,17 +35,17 @@ type sighting struct {
 
 // hasDeparted reports whether l, which lacks the member, was made after the member was first listed. The member has
 // then ended, and l names whatever has succeeded it.
-func (s *sighting) hasDeparted(l *list) bool {
+func (s *sighting) hasDeparted(l *List) bool {
 	isNewer := func(listed string) bool { return !slices.Contains(s.answer, listed) }
-	return s.endedIn == l.digest || l.askedAt-s.since >= l.answerAge() || s.answer != nil && slices.ContainsFunc(l.addresses, isNewer)
+	return s.endedIn == l.Digest || l.AskedAt-s.since >= l.AnswerAge() || s.answer != nil && slices.ContainsFunc(l.Addresses, isNewer)
 }
 
-// sightings has the members of each cluster that an instance has followed, until it sees a later cluster run. Forgetting
+// Sightings has the members of each cluster that an instance has followed, until it sees a later cluster run. Forgetting
 // one sooner would let the instance agree to a second cluster after its own proposal, or a delayed report, has moved it on.
-type sightings map[memberKey]*sighting
+type Sightings map[memberKey]*sighting
 
-// setMembers records the present members of c, given as addresses by replica ID.
-func (all sightings) setMembers(c *report.Cluster, members map[uint64]string, now time.Duration) {
+// SetMembers records the present members of c, given as addresses by replica ID.
+func (all Sightings) SetMembers(c *report.Cluster, members map[uint64]string, now time.Duration) {
 	maps.DeleteFunc(all, func(key memberKey, s *sighting) bool {
 		_, isMember := members[key.replica]
 		// A founder that makes another proposal reports what became of its earlier ones.
@@ -61,16 +61,16 @@ func (all sightings) setMembers(c *report.Cluster, members map[uint64]string, no
 	}
 }
 
-// forgetBefore drops the members of the clusters that were founded before c, which is running.
-func (all sightings) forgetBefore(c *report.Cluster) {
+// ForgetBefore drops the members of the clusters that were founded before c, which is running.
+func (all Sightings) ForgetBefore(c *report.Cluster) {
 	maps.DeleteFunc(all, func(_ memberKey, s *sighting) bool { return c.NewerThan(s.cluster) })
 }
 
-// forgetFounder drops the first member of c.
-func (all sightings) forgetFounder(c *report.Cluster) { delete(all, memberKey{c.ID, report.FounderID}) }
+// ForgetFounder drops the first member of c.
+func (all Sightings) ForgetFounder(c *report.Cluster) { delete(all, memberKey{c.ID, report.FounderID}) }
 
-// A member is the part of a sighting that outlasts a restart.
-type member struct {
+// A Member is the part of a sighting that outlasts a restart.
+type Member struct {
 	Cluster  *report.Cluster
 	ID       uint64
 	Address  string
@@ -78,31 +78,31 @@ type member struct {
 	MayFound bool
 }
 
-// members returns the members for the instance's record.
-func (all sightings) members() (members []member) {
+// Members returns the members for the instance's record.
+func (all Sightings) Members() (members []Member) {
 	for key, s := range all {
-		members = append(members, member{Cluster: s.cluster, ID: key.replica, Address: s.address, Since: s.since, MayFound: s.mayFound})
+		members = append(members, Member{Cluster: s.cluster, ID: key.replica, Address: s.address, Since: s.since, MayFound: s.mayFound})
 	}
 	return members
 }
 
-// addRecorded adds a member from the record of a former process, unless the member is known already.
-func (all sightings) addRecorded(m member) {
+// AddRecorded adds a member from the record of a former process, unless the member is known already.
+func (all Sightings) AddRecorded(m Member) {
 	key := memberKey{m.Cluster.ID, m.ID}
 	if all[key] == nil {
 		all[key] = &sighting{cluster: m.Cluster, address: m.Address, since: m.Since, isFromRecord: true, mayFound: m.MayFound}
 	}
 }
 
-// likelyFounders leaves out the members from the record that have never reported that they could found a cluster.
-func (all sightings) likelyFounders() sightings {
+// LikelyFounders leaves out the members from the record that have never reported that they could found a cluster.
+func (all Sightings) LikelyFounders() Sightings {
 	members := maps.Clone(all)
 	maps.DeleteFunc(members, func(_ memberKey, s *sighting) bool { return s.isFromRecord && !s.mayFound })
 	return members
 }
 
-// learn takes in what r says about the members of its cluster. own is this instance's list.
-func (all sightings) learn(r *report.Report, own *list, now time.Duration) {
+// Learn takes in what r says about the members of its cluster. own is this instance's list.
+func (all Sightings) Learn(r *report.Report, own *List, now time.Duration) {
 	for id, reported := range r.Sightings {
 		s := all[memberKey{r.Cluster.ID, id}]
 		if s == nil {
@@ -118,25 +118,25 @@ func (all sightings) learn(r *report.Report, own *list, now time.Duration) {
 		if reported.Ended {
 			s.endedIn = r.List
 		}
-		if s.answer == nil && reported.List == own.digest && own.has(s.address) {
-			s.answer = own.addresses
+		if s.answer == nil && reported.List == own.Digest && own.Has(s.address) {
+			s.answer = own.Addresses
 		}
 	}
 }
 
-// report returns the sightings of the members of c.
-func (all sightings) report(c *report.Cluster, own *list, now time.Duration) map[uint64]report.Sighting {
+// Report returns the sightings of the members of c.
+func (all Sightings) Report(c *report.Cluster, own *List, now time.Duration) map[uint64]report.Sighting {
 	reports := make(map[uint64]report.Sighting)
 	for key, s := range all {
 		if key.cluster == c.ID {
-			reports[key.replica] = report.Sighting{Age: now - s.since, List: s.digest, Ended: !own.has(s.address) && s.hasDeparted(own)}
+			reports[key.replica] = report.Sighting{Age: now - s.since, List: s.digest, Ended: !own.Has(s.address) && s.hasDeparted(own)}
 		}
 	}
 	return reports
 }
 
-// knows reports whether c, which may be nil, is one of the clusters.
-func (all sightings) knows(c *report.Cluster) bool {
+// Knows reports whether c, which may be nil, is one of the clusters.
+func (all Sightings) Knows(c *report.Cluster) bool {
 	for key := range all {
 		if c != nil && key.cluster == c.ID {
 			return true
@@ -145,8 +145,8 @@ func (all sightings) knows(c *report.Cluster) bool {
 	return false
 }
 
-// hasOlder reports whether a member ran at address before the given uptime.
-func (all sightings) hasOlder(address string, before time.Duration) bool {
+// HasOlder reports whether a member ran at address before the given uptime.
+func (all Sightings) HasOlder(address string, before time.Duration) bool {
 	for _, s := range all {
 		if s.address == address && s.since < before {
 			return true
@@ -155,8 +155,8 @@ func (all sightings) hasOlder(address string, before time.Duration) bool {
 	return false
 }
 
-// addresses returns the distinct addresses of the members, sorted.
-func (all sightings) addresses() (addresses []string) {
+// Addresses returns the distinct addresses of the members, sorted.
+func (all Sightings) Addresses() (addresses []string) {
 	for _, s := range all {
 		addresses = append(addresses, s.address)
 	}
@@ -164,11 +164,11 @@ func (all sightings) addresses() (addresses []string) {
 	return slices.Compact(addresses)
 }
 
-// obstacle names a member that l lacks although it may be running, or returns "".
-func (all sightings) obstacle(l *list, nameOf func(address string) string) string {
+// Obstacle names a member that l lacks although it may be running, or returns "".
+func (all Sightings) Obstacle(l *List, nameOf func(address string) string) string {
 	var unaccounted []string
 	for _, s := range all {
-		if !l.has(s.address) && !s.hasDeparted(l) {
+		if !l.Has(s.address) && !s.hasDeparted(l) {
 			unaccounted = append(unaccounted, nameOf(s.address))
 		}
 	}
@@ -176,6 +176,6 @@ func (all sightings) obstacle(l *list, nameOf func(address string) string) strin
 		return ""
 	}
 	slices.Sort(unaccounted)
-	return health.Advise(fmt.Sprintf("the replicas at %s are not listed, but may be newer than a cached answer from DNS", abbreviate(slices.Compact(unaccounted))),
-		fmt.Sprintf("Wait up to %v for the cached discovery list to expire", l.answerAge()))
+	return health.Advise(fmt.Sprintf("the replicas at %s are not listed, but may be newer than a cached answer from DNS", Abbreviate(slices.Compact(unaccounted))),
+		fmt.Sprintf("Wait up to %v for the cached discovery list to expire", l.AnswerAge()))
 }

@@ -17,27 +17,27 @@ func TestSightingsShowADeparture(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		reported report.Sighting
-		next     *list
+		next     *List
 		departed bool
 	}{
 		{"the answer may be cached", report.Sighting{}, listOf(now+30*time.Second-1, 1), false},
 		{"the answer cannot be cached", report.Sighting{}, listOf(now+30*time.Second, 1), true},
 		{"the member is too young", report.Sighting{Age: timing.MaxAnswerAge - 1}, listOf(now, 1), false},
 		{"the member is old enough", report.Sighting{Age: timing.MaxAnswerAge}, listOf(now, 1), true},
-		{"an address is new to the member", report.Sighting{List: own.digest}, listOf(now, 1, 4), true},
-		{"no address is new", report.Sighting{List: own.digest}, listOf(now, 1, 3), false},
+		{"an address is new to the member", report.Sighting{List: own.Digest}, listOf(now, 1, 4), true},
+		{"no address is new", report.Sighting{List: own.Digest}, listOf(now, 1, 3), false},
 		{"an address is new to this instance only", report.Sighting{List: "another"}, listOf(now, 1, 4), false},
 		{"shown for the same list", report.Sighting{Ended: true}, listOf(now, 1, 3), true},
 		{"shown for another list", report.Sighting{Ended: true}, listOf(now, 1), false},
 		{"not shown for the same list", report.Sighting{}, listOf(now, 1, 3), false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			all, c := make(sightings), clusterOf(1, 1, 2)
-			all.setMembers(c, c.Voters(), now)
-			all.learn(&report.Report{Cluster: c, List: listOf(now, 1, 3).digest, Sightings: map[uint64]report.Sighting{2: tt.reported}}, own, now)
-			require.Equal(t, tt.departed, all.obstacle(tt.next, report.Label{}.At) == "")
-			require.Equal(t, tt.departed, all.report(c, tt.next, now)[2].Ended)
-			require.False(t, all.report(c, own, now)[2].Ended, "it is listed")
+			all, c := make(Sightings), clusterOf(1, 1, 2)
+			all.SetMembers(c, c.Voters(), now)
+			all.Learn(&report.Report{Cluster: c, List: listOf(now, 1, 3).Digest, Sightings: map[uint64]report.Sighting{2: tt.reported}}, own, now)
+			require.Equal(t, tt.departed, all.Obstacle(tt.next, report.Label{}.At) == "")
+			require.Equal(t, tt.departed, all.Report(c, tt.next, now)[2].Ended)
+			require.False(t, all.Report(c, own, now)[2].Ended, "it is listed")
 		})
 	}
 }
@@ -54,9 +54,9 @@ func TestSightingsKeepMembers(t *testing.T) {
 		{"a voter proposes", clusterOf(1, 1, 1), proposedBy(2, 1), []int{1, 1}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			all := make(sightings)
-			all.setMembers(tt.first, tt.first.Voters(), 1)
-			all.setMembers(tt.second, tt.second.Voters(), 2)
+			all := make(Sightings)
+			all.SetMembers(tt.first, tt.first.Voters(), 1)
+			all.SetMembers(tt.second, tt.second.Voters(), 2)
 			var got []string
 			for _, s := range all {
 				got = append(got, s.address)

@@ -23,20 +23,20 @@ func (in *Instance) isSteadyLocked() bool {
 // targetsLocked returns the addresses with which to exchange reports in this round. The table in
 // docs/design/discovery.md gives the rule. Only a founder talks to everybody, so the traffic is linear in their number.
 func (in *Instance) targetsLocked() (targets []string) {
-	f, listed := &in.following, in.list.addresses
-	if in.address == "" || f.cluster == nil && !in.list.has(in.address) {
+	f, listed := &in.following, in.list.Addresses
+	if in.address == "" || f.cluster == nil && !in.list.Has(in.address) {
 		return nil
 	}
 	hasLeader := in.hasLeaderLocked()
 	if !hasLeader || !f.ran { // an unlisted instance that still answers shows that the list is incomplete
-		targets = append(in.sightings.addresses(), in.delistedLocked()...)
+		targets = append(in.sightings.Addresses(), in.delistedLocked()...)
 	}
 	switch {
 	case in.pause.resumedAt != 0:
-		return slices.Concat(targets, in.sightings.addresses(), listed)
+		return slices.Concat(targets, in.sightings.Addresses(), listed)
 	case !hasLeader:
 		return slices.Concat(targets, in.foundingTargetsLocked(), in.resumeTargetsLocked())
-	case f.leader != in.address && mostMembers(f.cluster, in.list.has):
+	case f.leader != in.address && mostMembers(f.cluster, in.list.Has):
 		return append(targets, f.leader)
 	case f.leader != in.address:
 		return append(targets, f.leader, in.searchLocked())
@@ -56,7 +56,7 @@ func (in *Instance) targetsLocked() (targets []string) {
 // foundingTargetsLocked returns the listed addresses at which an instance without a leader looks for a cluster or its
 // founder.
 func (in *Instance) foundingTargetsLocked() (targets []string) {
-	listed := in.list.addresses
+	listed := in.list.Addresses
 	if len(listed) == 0 || in.isFounderLocked() {
 		return listed
 	}
@@ -73,7 +73,7 @@ func (in *Instance) foundingTargetsLocked() (targets []string) {
 	}
 	if r != nil && !r.Follows(in.following.cluster) {
 		for _, address := range r.Cluster.Voters() {
-			if in.list.has(address) {
+			if in.list.Has(address) {
 				targets = append(targets, address)
 			}
 		}
@@ -83,7 +83,7 @@ func (in *Instance) foundingTargetsLocked() (targets []string) {
 
 // searchLocked returns the listed addresses in turn. It mostly returns "", since each opens a connection.
 func (in *Instance) searchLocked() string {
-	listed := in.list.addresses
+	listed := in.list.Addresses
 	if in.Uptime() < in.searchAfter {
 		return ""
 	}
@@ -102,9 +102,9 @@ func (in *Instance) reportLocked() *report.Report {
 		Age: in.ageLocked(), Crashes: in.recentCrashesLocked(), Machine: in.cfg.Engine.BootID, Resuming: in.resuming != nil,
 		Leaving: in.leaving || in.moving, Available: in.isAvailableLocked(), CannotFound: in.cannotFoundLocked(),
 		Cluster: in.following.cluster, Replica: in.replicaStateLocked(),
-		List: in.list.digest, ListSize: len(in.list.addresses), Answer: in.list.shared, Quiet: in.following.quiet(in.Uptime()),
+		List: in.list.Digest, ListSize: len(in.list.Addresses), Answer: in.list.Shared, Quiet: in.following.quiet(in.Uptime()),
 		Obstacle: in.obstacleLocked(), Waiting: in.waiting, WantsRestore: in.wantsRestoreLocked(),
-		Unlisted: in.list.err != nil || !in.list.has(in.address), Rival: in.rivalLocked(), Replaced: in.replaced,
+		Unlisted: in.list.Err != nil || !in.list.Has(in.address), Rival: in.rivalLocked(), Replaced: in.replaced,
 		Clock: in.Clock.Now().UnixMilli(), AgreedTime: in.agreedTimeLocked(),
 		Hurried: in.hurried,
 	}
@@ -112,7 +112,7 @@ func (in *Instance) reportLocked() *report.Report {
 		r.Recorded = in.resuming.Cluster.ID
 	}
 	if r.Replica != nil || r.Cluster != nil && !in.hasLeaderLocked() {
-		r.Sightings = in.sightings.report(r.Cluster, in.list, r.Uptime)
+		r.Sightings = in.sightings.Report(r.Cluster, in.list, r.Uptime)
 	}
 	if r.Replica != nil {
 		r.Sightings[r.Replica.ID] = report.Sighting{Age: r.Uptime - in.movedAt, List: r.List}
@@ -151,8 +151,8 @@ func (in *Instance) observe(m *report.Message) {
 	if in.address == "" {
 		return // it only looks for a shared answer
 	}
-	if m.ListsYou && !in.list.has(r.Address) {
-		in.list.mayBeBehind = true
+	if m.ListsYou && !in.list.Has(r.Address) {
+		in.list.MayBeBehind = true
 	}
 	if before == nil || affectsPlan(before, r) {
 		proc.Signal(in.replan)

@@ -47,7 +47,7 @@ func (in *Instance) exchangeLoop() {
 // exchangeIntervalLocked returns the time until the next round of exchanges. During a long wait only the founder and the
 // replicas keep the short one, so that many instances do not load the few that could end it.
 func (in *Instance) exchangeIntervalLocked() time.Duration {
-	isBystander := in.hosted == nil && in.list.has(in.address) && !in.isFounderLocked()
+	isBystander := in.hosted == nil && in.list.Has(in.address) && !in.isFounderLocked()
 	if in.isSteadyLocked() || isBystander && in.following.quiet(in.Uptime()) > in.times.Settle {
 		return in.schedule.Until(in.times.Unit)
 	}

@@ -35,9 +35,9 @@ var (
 )
 
 // listOf returns the list that results from one answer.
-func listOf(askedAt time.Duration, hosts ...int) *list {
-	l := newList(timing.MaxAnswerAge)
-	l.record(addrs(hosts...), nil, askedAt, 2*time.Second)
+func listOf(askedAt time.Duration, hosts ...int) *List {
+	l := NewList(timing.MaxAnswerAge)
+	l.Record(addrs(hosts...), nil, askedAt, 2*time.Second)
 	return l
 }
 

@@ -83,7 +83,7 @@ func (in *Instance) learnLocked(r *report.Report, listsUs bool) {
 	if r.Cluster.Version > f.cluster.Version {
 		in.setClusterLocked(r.Cluster)
 	}
-	in.sightings.learn(r, in.list, in.Uptime())
+	in.sightings.Learn(r, in.list, in.Uptime())
 	if r.HasQuorum() {
 		in.revision++
 		if leader := r.Replica.Voters[r.Replica.Leader]; leader != f.leader && !in.deniesQuorumLocked(leader, r) {
@@ -102,7 +102,7 @@ func (in *Instance) learnLocked(r *report.Report, listsUs bool) {
 		}
 		f.ran, in.carryover = true, backup.Carryover{}
 		in.replaced, in.predecessor = cmp.Or(in.predecessor, in.replaced), ""
-		in.sightings.forgetBefore(f.cluster)
+		in.sightings.ForgetBefore(f.cluster)
 		in.Go(in.dir.RemoveUnusedReplica)
 		in.signalLocked()
 	}
@@ -152,7 +152,7 @@ func (in *Instance) maybeAdoptLocked(r *report.Report, listsUs bool) bool {
 	case !isKnown:
 		return false
 	case isLower: // stores would refuse its holders, so it must end
-		if isMerge || r.List == in.list.digest { // otherwise it may be another deployment's
+		if isMerge || r.List == in.list.Digest { // otherwise it may be another deployment's
 			in.replaced = r.Cluster.ID
 		}
 		return false
@@ -171,7 +171,7 @@ func (in *Instance) maybeAdoptLocked(r *report.Report, listsUs bool) bool {
 // instance's own cluster may still be running.
 func (in *Instance) listsAllowLocked(r *report.Report, listsUs, isMerge bool) bool {
 	switch f := &in.following; {
-	case f.ran && mostMembers(f.cluster, in.list.has) && !in.contacts[r.Address].listsOurCluster: // the own may only be cut off
+	case f.ran && mostMembers(f.cluster, in.list.Has) && !in.contacts[r.Address].listsOurCluster: // the own may only be cut off
 		return false
 	case isMerge:
 		return r.Cluster.NewerThan(f.cluster) && in.mayMergeLocked(r)
@@ -234,7 +234,7 @@ func (in *Instance) membersChangedLocked() {
 	for _, m := range c.Members {
 		members[m.ID] = cmp.Or(m.Address, members[m.ID])
 	}
-	in.sightings.setMembers(c, members, in.Uptime())
+	in.sightings.SetMembers(c, members, in.Uptime())
 	in.revision++
 	in.signalLocked()
 }

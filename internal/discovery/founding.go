@@ -26,15 +26,15 @@ import (
 func (in *Instance) founderLocked() string {
 	// While instances come and go, one that shares its answer is old, and so likelier to outlast the grace period. The
 	// lowest address first tells them of each other.
-	if l := in.list; l.has(l.sharedBy) && l.settled(in.times.Unit) {
-		return l.sharedBy
+	if l := in.list; l.Has(l.SharedBy) && l.Settled(in.times.Unit) {
+		return l.SharedBy
 	}
-	for _, address := range in.list.addresses {
+	for _, address := range in.list.Addresses {
 		if r := in.reportFromLocked(address); r == nil || !r.CannotFound {
 			return address
 		}
 	}
-	return in.list.addresses[0]
+	return in.list.Addresses[0]
 }
 
 // cannotFoundLocked returns report.CannotFound.
@@ -46,11 +46,11 @@ func (in *Instance) cannotFoundLocked() bool {
 // its founder crashes in the grace period, and without a volume only the uptime gives a crash loop away.
 func (in *Instance) defersFoundingLocked() bool {
 	// Every instance calls the addresses before the founder, so the founder must be among the first.
-	first := in.list.addresses[:min(len(in.list.addresses), plan.MaxReplicas)]
+	first := in.list.Addresses[:min(len(in.list.Addresses), plan.MaxReplicas)]
 	if in.Uptime() >= timing.ProvenAge || in.hasLeaderLocked() || !slices.Contains(first, in.address) {
 		return false
 	}
-	for _, address := range without(first, []string{in.address}) {
+	for _, address := range Without(first, []string{in.address}) {
 		r := in.reportFromLocked(address)
 		canFound := r != nil && !r.CannotFound && r.ChecksRivals() // a founder of release 6691710f lacks several safeguards
 		if canFound && in.uptimeOfLocked(r)-in.Uptime() > in.times.Settle {
@@ -62,7 +62,7 @@ func (in *Instance) defersFoundingLocked() bool {
 
 // isFounderLocked reports whether it falls to this instance to found a cluster.
 func (in *Instance) isFounderLocked() bool {
-	return !in.cfg.Engine.Join && in.list.has(in.address) && in.founderLocked() == in.address
+	return !in.cfg.Engine.Join && in.list.Has(in.address) && in.founderLocked() == in.address
 }
 
 // obstacleLocked says why this instance would not agree to a new cluster, or "" if it would.
@@ -77,22 +77,22 @@ func (in *Instance) obstacleLocked() string {
 		return fmt.Sprintf("it is waiting up to %v for a leader of its cluster", settle)
 	case in.listProblemLocked() != "":
 		return in.listProblemLocked()
-	case l.keepsChanging():
+	case l.KeepsChanging():
 		return health.Advise("the discovery list keeps changing", "Check that each lookup returns all instances, not a sample")
-	case !l.settled(settle):
+	case !l.Settled(settle):
 		return health.Advise("the discovery list is new or has just changed", fmt.Sprintf("Wait: the list must stay the same for %v", settle))
 	}
 	return in.omissionLocked(in.sightings)
 }
 
 // omissionLocked names an instance that the list lacks although it may be running, or returns "".
-func (in *Instance) omissionLocked(members sightings) string {
+func (in *Instance) omissionLocked(members Sightings) string {
 	l := in.list
-	if r := in.findReportLocked(func(r *report.Report) bool { return !l.has(r.Address) && in.mayBelongLocked(r) }); r != nil {
+	if r := in.findReportLocked(func(r *report.Report) bool { return !l.Has(r.Address) && in.mayBelongLocked(r) }); r != nil {
 		return health.Advise(r.Name()+" is running, but is missing from the discovery list",
 			health.ListAdvice+". If that instance belongs to another deployment, give each deployment its own Options.Cluster")
 	}
-	return cmp.Or(in.promises.obstacle(l, in.nameOf), members.obstacle(l, in.nameOf))
+	return cmp.Or(in.promises.Obstacle(l, in.nameOf), members.Obstacle(l, in.nameOf))
 }
 
 // maybeFoundLocked starts to found a cluster if that falls to this instance and nothing forbids it.
@@ -103,7 +103,7 @@ func (in *Instance) maybeFoundLocked() {
 	own := in.reportLocked()
 	reports := []*report.Report{own}
 	var silent []string
-	for _, address := range in.list.addresses {
+	for _, address := range in.list.Addresses {
 		if r := in.reportFromLocked(address); r == nil {
 			silent = append(silent, address)
 		} else if address != in.address {
@@ -114,7 +114,7 @@ func (in *Instance) maybeFoundLocked() {
 		}
 	}
 	switch {
-	case len(silent) > 0 && (own.Obstacle == "" || !in.list.keepsChanging()):
+	case len(silent) > 0 && (own.Obstacle == "" || !in.list.KeepsChanging()):
 		in.waiting = in.silenceObstacleLocked(silent)
 	case own.CannotFound:
 		in.waiting = health.Advise(fmt.Sprintf("%s cannot host a replica: %v", own.Name(), in.hostErr), health.DirAdvice)
@@ -124,7 +124,7 @@ func (in *Instance) maybeFoundLocked() {
 	if in.waiting != "" {
 		return
 	}
-	clockOffset := in.compareClocksLocked(in.list.addresses, 1 /* quorum */)
+	clockOffset := in.compareClocksLocked(in.list.Addresses, 1 /* quorum */)
 	start := in.Clock.Now().Add(clockOffset)
 	if in.Discovery.NeedsGrace() {
 		start = start.Add(in.cfg.Grace)

@@ -81,8 +81,8 @@ func (in *Instance) refreshNamesLocked() {
 	}
 	in.names.mu.Lock()
 	defer in.names.mu.Unlock()
-	members := in.sightings.addresses()
+	members := in.sightings.Addresses()
 	maps.DeleteFunc(in.names.byAddress, func(address string, _ report.Label) bool {
-		return address != in.address && in.contacts[address] == nil && !in.list.has(address) && !slices.Contains(members, address)
+		return address != in.address && in.contacts[address] == nil && !in.list.Has(address) && !slices.Contains(members, address)
 	})
 }

@@ -168,7 +168,7 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 	level, own := in.observed.level(), in.reportLocked()
 	isFollowable := mayFollow(own, in.list, true /* listsUs */) // by an instance with the same list
 	listsDiffer := false
-	for _, address := range in.list.addresses {
+	for _, address := range in.list.Addresses {
 		switch r, contact := in.reportFromLocked(address), in.contacts[address]; {
 		case slices.ContainsFunc(c.Members, func(m report.Member) bool { return m.Address == address }):
 		case r == nil:
@@ -183,7 +183,7 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 		}
 	}
 	// New instances report only to the leader, so a follower does not notice that its list is behind.
-	s.StaleList = in.list.err == nil && (in.list.mayBeBehind || in.list.askedAt < l.since || listsDiffer || in.hasUnlistedCandidateLocked())
+	s.StaleList = in.list.Err == nil && (in.list.MayBeBehind || in.list.AskedAt < l.since || listsDiffer || in.hasUnlistedCandidateLocked())
 	if s.Classify(); !s.IsUnsettled() {
 		l.settledAt = in.Uptime()
 	}
@@ -196,7 +196,7 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 // a cache, even an answer that was requested after its report can lack it.
 func (in *Instance) hasUnlistedCandidateLocked() bool {
 	return in.findReportLocked(func(r *report.Report) bool {
-		isUnlisted := in.contacts[r.Address].listsUs && !in.list.wasNamed(r.Address)
+		isUnlisted := in.contacts[r.Address].listsUs && !in.list.WasNamed(r.Address)
 		return isUnlisted && r.Available && (r.Cluster == nil || r.Follows(in.following.cluster))
 	}) != nil
 }
@@ -252,7 +252,7 @@ func (l *leadership) describeLocked(m report.Member, health []locktype.ReplicaHe
 			silence = min(silence, in.Clock.Since(last))
 		}
 		info.Suspect = silence >= in.ElectionTimeout || !isHosted
-		info.Ended = silence >= in.ElectionTimeout && (hasLost || r == nil && !in.list.has(m.Address))
+		info.Ended = silence >= in.ElectionTimeout && (hasLost || r == nil && !in.list.Has(m.Address))
 	}
 	info.Silent = silence >= in.silenceLimit()
 	return info

@@ -22,104 +22,104 @@ import (
 // sampleChanges is the number of changes without a pause from which a list looks like a sample.
 const sampleChanges = 3
 
-// A list is the last usable answer of Options.Discover, and what the earlier ones have shown. Its times are uptimes.
-type list struct {
-	addresses   []string // canonical and sorted; never modified
-	digest      string
-	err         error // why the last answer was not usable
-	mayBeBehind bool  // an instance that the answer lacks has reported since
+// A List is the last usable answer of Options.Discover, and what the earlier ones have shown. Its times are uptimes.
+type List struct {
+	Addresses   []string // canonical and sorted; never modified
+	Digest      string
+	Err         error // why the last answer was not usable
+	MayBeBehind bool  // an instance that the answer lacks has reported since
 
 	// When the first and the last of the consecutive answers with these addresses were requested. since is 0 after an error.
-	since, askedAt time.Duration
+	since, AskedAt time.Duration
 	changes        int                      // since the list was last settled
 	lastNamed      map[string]time.Duration // by address
 	rooted         map[string]bool          // the hosts of those addresses that were written with a trailing dot
 
-	maxAge   time.Duration // see answerAge
+	maxAge   time.Duration // see AnswerAge
 	history  answerHistory
-	shared   *report.SharedAnswer // has the same addresses, or is nil
-	sharedBy string               // the lowest address that is known to share such an answer, or ""
+	Shared   *report.SharedAnswer // has the same addresses, or is nil
+	SharedBy string               // the lowest address that is known to share such an answer, or ""
 }
 
-// newList returns a list without an answer. Its answers may be out of date by answerAge.
-func newList(answerAge time.Duration) *list {
-	return &list{maxAge: answerAge, lastNamed: make(map[string]time.Duration), rooted: make(map[string]bool)}
+// NewList returns a list without an answer. Its answers may be out of date by AnswerAge.
+func NewList(answerAge time.Duration) *List {
+	return &List{maxAge: answerAge, lastNamed: make(map[string]time.Duration), rooted: make(map[string]bool)}
 }
 
-// answerAge returns how long a founding must suspect an answer of being out of date.
-func (l *list) answerAge() time.Duration { return l.maxAge }
+// AnswerAge returns how long a founding must suspect an answer of being out of date.
+func (l *List) AnswerAge() time.Duration { return l.maxAge }
 
-// has reports whether the last usable answer names address.
-func (l *list) has(address string) bool {
-	_, found := slices.BinarySearch(l.addresses, address)
+// Has reports whether the last usable answer names address.
+func (l *List) Has(address string) bool {
+	_, found := slices.BinarySearch(l.Addresses, address)
 	return found
 }
 
-// hasDropped reports whether the list has stopped naming address. An error normally leaves the last answer in force. But
+// HasDropped reports whether the list has stopped naming address. An error normally leaves the last answer in force. But
 // a lone loopback address may be a wrong answer that every instance has got, so it needs to be confirmed.
-func (l *list) hasDropped(address string) bool {
-	isLoneLoopback := len(l.addresses) == 1 && isLoopback(address)
-	return !l.has(address) || (isLoneLoopback && l.err != nil)
+func (l *List) HasDropped(address string) bool {
+	isLoneLoopback := len(l.Addresses) == 1 && IsLoopback(address)
+	return !l.Has(address) || (isLoneLoopback && l.Err != nil)
 }
 
-// record takes in an answer that was requested at askedAt, and reports whether the addresses have changed. After an
+// Record takes in an answer that was requested at AskedAt, and reports whether the addresses have changed. After an
 // error, the addresses stay, so that a running cluster outlives its name server.
-func (l *list) record(addresses []string, err error, askedAt, settle time.Duration) (changed bool) {
-	if l.err, l.mayBeBehind = err, false; err != nil {
-		l.since, l.shared, l.sharedBy = 0, nil, ""
+func (l *List) Record(addresses []string, err error, askedAt, settle time.Duration) (changed bool) {
+	if l.Err, l.MayBeBehind = err, false; err != nil {
+		l.since, l.Shared, l.SharedBy = 0, nil, ""
 		return false
 	}
 	l.recordNamed(addresses, askedAt)
-	if changed = !slices.Equal(addresses, l.addresses); changed {
-		l.addresses, l.digest = addresses, fmt.Sprintf("%.12x", sha256.Sum256([]byte(strings.Join(addresses, " "))))
+	if changed = !slices.Equal(addresses, l.Addresses); changed {
+		l.Addresses, l.Digest = addresses, fmt.Sprintf("%.12x", sha256.Sum256([]byte(strings.Join(addresses, " "))))
 		l.changes++
 	}
-	if l.askedAt = askedAt; changed || l.since == 0 {
+	if l.AskedAt = askedAt; changed || l.since == 0 {
 		l.since = askedAt
 	}
-	if l.settled(settle) {
+	if l.Settled(settle) {
 		l.changes = 0
 	}
 	return changed
 }
 
-func (l *list) recordNamed(addresses []string, askedAt time.Duration) {
+func (l *List) recordNamed(addresses []string, askedAt time.Duration) {
 	for _, address := range addresses {
 		l.lastNamed[address] = askedAt
 	}
 }
 
-// settled reports whether the answers have had the same addresses, and no error, for the given time.
-func (l *list) settled(settle time.Duration) bool { return l.since != 0 && l.askedAt-l.since >= settle }
+// Settled reports whether the answers have had the same addresses, and no error, for the given time.
+func (l *List) Settled(settle time.Duration) bool { return l.since != 0 && l.AskedAt-l.since >= settle }
 
-// keepsChanging reports whether the answers look like samples, since they change without ever settling.
-func (l *list) keepsChanging() bool { return l.changes > sampleChanges }
+// KeepsChanging reports whether the answers look like samples, since they change without ever settling.
+func (l *List) KeepsChanging() bool { return l.changes > sampleChanges }
 
-// namedAt returns when an answer has last named address, if that is still remembered.
-func (l *list) namedAt(address string) (at time.Duration, ok bool) {
+// NamedAt returns when an answer has last named address, if that is still remembered.
+func (l *List) NamedAt(address string) (at time.Duration, ok bool) {
 	at, ok = l.lastNamed[address]
 	return at, ok
 }
 
-// remembered returns the addresses that any answer has named, until they are forgotten.
-func (l *list) remembered() []string { return slices.Collect(maps.Keys(l.lastNamed)) }
+// Remembered returns the addresses that any answer has named, until they are forgotten.
+func (l *List) Remembered() []string { return slices.Collect(maps.Keys(l.lastNamed)) }
 
-// wasNamed reports whether an answer has named address, which is still remembered.
-func (l *list) wasNamed(address string) bool {
+// WasNamed reports whether an answer has named address, which is still remembered.
+func (l *List) WasNamed(address string) bool {
 	_, ok := l.lastNamed[address]
 	return ok
 }
 
-// forget drops what is remembered of an address that has left the list.
-func (l *list) forget(address string) {
+// Forget drops what is remembered of an address that has left the list.
+func (l *List) Forget(address string) {
 	host, _, _ := net.SplitHostPort(address)
 	delete(l.lastNamed, address)
 	delete(l.rooted, host)
 }
 
-// recordRooted notes the hosts that end in a dot. An address is compared without it, but a lookup would then try the
+// RecordRooted notes the hosts that end in a dot. An address is compared without it, but a lookup would then try the
 // search domains.
-func (l *list) recordRooted(answer []string) {
+func (l *List) RecordRooted(answer []string) {
 	for _, address := range answer {
 		host, _, _ := net.SplitHostPort(address)
 		if name, isRooted := strings.CutSuffix(strings.ToLower(host), "."); isRooted {
@@ -128,32 +128,32 @@ func (l *list) recordRooted(answer []string) {
 	}
 }
 
-// hostAsListed returns host with the trailing dot that an answer gave it, if any.
-func (l *list) hostAsListed(host string) string {
+// HostAsListed returns host with the trailing dot that an answer gave it, if any.
+func (l *List) HostAsListed(host string) string {
 	if l.rooted[host] {
 		return host + "."
 	}
 	return host
 }
 
-// problem says what is wrong with the list of the instance at address, or "" if nothing is. address is "" if the
+// Problem says what is wrong with the list of the instance at address, or "" if nothing is. address is "" if the
 // instance has found none.
-func (l *list) problem(address string) string {
+func (l *List) Problem(address string) string {
 	switch {
-	case l.err != nil:
-		return peer.Printable(l.err.Error())
-	case l.addresses == nil:
+	case l.Err != nil:
+		return peer.Printable(l.Err.Error())
+	case l.Addresses == nil:
 		return "Discover has not returned yet"
-	case !l.has(address):
-		return health.Advise(fmt.Sprintf("%s is missing from the discovery list %s", cmp.Or(address, "this machine"), abbreviate(l.addresses)),
+	case !l.Has(address):
+		return health.Advise(fmt.Sprintf("%s is missing from the discovery list %s", cmp.Or(address, "this machine"), Abbreviate(l.Addresses)),
 			"Allow 30 s for DNS caches to expire. Then check that the list includes instances that are not ready: "+
 				"in Kubernetes, use a headless Service (clusterIP: None) with publishNotReadyAddresses: true")
 	}
 	return ""
 }
 
-// abbreviate formats addresses for a message.
-func abbreviate[T any](addresses []T) string {
+// Abbreviate formats addresses for a message.
+func Abbreviate[T any](addresses []T) string {
 	const shown = 5
 	if len(addresses) > shown {
 		return fmt.Sprintf("%s and %d more]", strings.TrimSuffix(fmt.Sprint(addresses[:shown]), "]"), len(addresses)-shown)
@@ -161,8 +161,8 @@ func abbreviate[T any](addresses []T) string {
 	return fmt.Sprint(addresses)
 }
 
-// normalize validates an answer, and returns its distinct addresses in canonical form, sorted.
-func normalize(answer []string) (addresses []string, err error) {
+// Normalize validates an answer, and returns its distinct addresses in canonical form, sorted.
+func Normalize(answer []string) (addresses []string, err error) {
 	if len(answer) == 0 {
 		return nil, errors.New("the discovery list is empty: it must name every instance, this one included")
 	}
@@ -204,7 +204,7 @@ func (in *Instance) listLoop() {
 			}
 			in.mu.Lock()
 			isSteady = in.isSteadyLocked()
-			due = !isSteady || in.list.mayBeBehind || polls == 4
+			due = !isSteady || in.list.MayBeBehind || polls == 4
 			in.mu.Unlock()
 		}
 	}
@@ -213,17 +213,17 @@ func (in *Instance) listLoop() {
 func (in *Instance) recordAnswer(addresses []string, err error, askedAt time.Duration) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.list.record(addresses, err, askedAt, in.times.Settle) {
+	if in.list.Record(addresses, err, askedAt, in.times.Settle) {
 		in.revision++
 		in.signalLocked()
 	}
-	if !in.list.has(in.address) {
+	if !in.list.Has(in.address) {
 		in.absentAt = in.Uptime()
 	}
 	if err == nil {
 		in.updateListingLocked()
 	}
-	if in.isStartingClusterLocked() && in.list.hasDropped(in.address) { // other instances may bootstrap a cluster without this one
+	if in.isStartingClusterLocked() && in.list.HasDropped(in.address) { // other instances may bootstrap a cluster without this one
 		in.Log.Warn("the list no longer names this instance: giving up the new cluster", "address", in.address)
 		in.stopFoundingLocked()
 	}
@@ -258,7 +258,7 @@ func (in *Instance) discover(timeout *raft.Timeout) ([]string, error) {
 		return nil, fmt.Errorf("discovery has failed: %w", err)
 	}
 	in.mu.Lock()
-	in.list.recordRooted(answer)
+	in.list.RecordRooted(answer)
 	in.mu.Unlock()
-	return normalize(answer)
+	return Normalize(answer)
 }

@@ -27,36 +27,36 @@ func TestListSettles(t *testing.T) {
 		{"long after an error", [][]int{{1}, nil, {1}, {1}, {1}}, []int{1}, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			l := newList(timing.MaxAnswerAge)
+			l := NewList(timing.MaxAnswerAge)
 			for i, hosts := range tt.answers {
 				var err error
 				if hosts == nil {
 					err = errors.New("no answer")
 				}
-				l.record(addrs(hosts...), err, time.Duration(i+1)*time.Second, settle)
+				l.Record(addrs(hosts...), err, time.Duration(i+1)*time.Second, settle)
 			}
-			require.Equal(t, addrs(tt.want...), l.addresses)
-			require.Equal(t, tt.settled, l.settled(settle))
+			require.Equal(t, addrs(tt.want...), l.Addresses)
+			require.Equal(t, tt.settled, l.Settled(settle))
 		})
 	}
 }
 
 // Instances of different releases compare their digests.
 func TestListDigestIsStable(t *testing.T) {
-	require.Equal(t, "b1228212586f07dee2f0502b", listOf(1, 1, 2).digest)
+	require.Equal(t, "b1228212586f07dee2f0502b", listOf(1, 1, 2).Digest)
 }
 
 func TestNormalize(t *testing.T) {
-	got, err := normalize(addrs(2, 1, 2))
+	got, err := Normalize(addrs(2, 1, 2))
 	require.NoError(t, err)
 	require.Equal(t, addrs(1, 2), got)
-	_, err = normalize(nil)
+	_, err = Normalize(nil)
 	require.ErrorContains(t, err, "empty")
-	_, err = normalize([]string{addr(1), "host:port"})
+	_, err = Normalize([]string{addr(1), "host:port"})
 	require.ErrorContains(t, err, "host:port")
 }
 
 func TestEmptyEntryOfTheListIsExplained(t *testing.T) {
-	_, err := normalize([]string{addr(1), ""})
+	_, err := Normalize([]string{addr(1), ""})
 	require.EqualError(t, err, "an address from Discover is empty: must be host:port")
 }

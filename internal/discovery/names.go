@@ -38,18 +38,18 @@ func (in *Instance) lookUpAsListed() {
 func (in *Instance) hostAsListed(host string) string {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.list.hostAsListed(host)
+	return in.list.HostAsListed(host)
 }
 
-// ipOf returns the IP address in address, or the zero value if it has a name.
-func ipOf(address string) netip.Addr {
+// IPOf returns the IP address in address, or the zero value if it has a name.
+func IPOf(address string) netip.Addr {
 	parsed, _ := netip.ParseAddrPort(address)
 	return parsed.Addr()
 }
 
 // listenHint returns advice to append to err, the failure of a dial, or "".
 func listenHint(address string, err error) string {
-	if ipOf(address).IsValid() || !errors.Is(err, syscall.ECONNREFUSED) {
+	if IPOf(address).IsValid() || !errors.Is(err, syscall.ECONNREFUSED) {
 		return ""
 	}
 	_, port, _ := net.SplitHostPort(address)
@@ -132,7 +132,7 @@ func checkUnshared(address string, ips []netip.Addr, isOwn func(netip.Addr) bool
 		return nil
 	}
 	return fmt.Errorf("%s resolves to this machine and to others, %s: each entry of the list must be one instance. For the name of a service, use quorumlock.DNS",
-		address, abbreviate(slices.SortedFunc(slices.Values(ips), netip.Addr.Compare)))
+		address, Abbreviate(slices.SortedFunc(slices.Values(ips), netip.Addr.Compare)))
 }
 
 // isShared reports whether ips has an own address and another machine's of the same family. Loopback addresses stand for

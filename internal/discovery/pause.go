@@ -37,9 +37,9 @@ func (in *Instance) MayServe() bool { return int64(in.LeaseClock()) < in.pause.s
 func (in *Instance) checkPauseLocked() {
 	p, now, limit := &in.pause, in.LeaseClock(), in.times.MaxPause
 	if now-p.checkedAt >= limit {
-		p.resumedAt, in.absentAt, in.list.mayBeBehind = in.Uptime(), in.Uptime(), true
+		p.resumedAt, in.absentAt, in.list.MayBeBehind = in.Uptime(), in.Uptime(), true
 	}
-	if p.isolated && in.list.err == nil { // a list that has only failed must not block it once it reaches its members
+	if p.isolated && in.list.Err == nil { // a list that has only failed must not block it once it reaches its members
 		p.resumedAt = in.Uptime()
 	}
 	if p.checkedAt, p.isolated = now, in.isIsolatedLocked(); p.isolated {
@@ -62,12 +62,12 @@ func (in *Instance) isIsolatedLocked() bool {
 	if in.cfg.Engine.Join || !in.hasOnlyVoteLocked() {
 		return false
 	}
-	isDropped := !l.has(in.address) && l.askedAt >= timing.MaxAnswerAge // an earlier answer may be from before its start
-	isUnknown := l.err != nil && in.Uptime()-l.askedAt >= timing.MaxAnswerAge && len(l.addresses) > 1
-	isDisconnected := in.hasLostIP && len(l.addresses) > 1 // Docker delists such a container at once
+	isDropped := !l.Has(in.address) && l.AskedAt >= timing.MaxAnswerAge // an earlier answer may be from before its start
+	isUnknown := l.Err != nil && in.Uptime()-l.AskedAt >= timing.MaxAnswerAge && len(l.Addresses) > 1
+	isDisconnected := in.hasLostIP && len(l.Addresses) > 1 // Docker delists such a container at once
 	// Two caches may disagree, so an answer that names it again can be the older one.
-	mayBeStale := in.pause.isolated && l.askedAt-in.absentAt < timing.MaxAnswerAge && len(l.addresses) > 1
-	return (isDropped || isUnknown || isDisconnected || mayBeStale) && !slices.ContainsFunc(slices.Concat(l.addresses, in.sightings.addresses()), func(address string) bool {
+	mayBeStale := in.pause.isolated && l.AskedAt-in.absentAt < timing.MaxAnswerAge && len(l.Addresses) > 1
+	return (isDropped || isUnknown || isDisconnected || mayBeStale) && !slices.ContainsFunc(slices.Concat(l.Addresses, in.sightings.Addresses()), func(address string) bool {
 		r := in.reportFromLocked(address)
 		return address != in.address && r != nil && (r.Cluster == nil || r.Follows(f.cluster))
 	})
@@ -76,8 +76,8 @@ func (in *Instance) isIsolatedLocked() bool {
 // hasNoSuccessorLocked reports whether the list was read and each of its addresses tried after the given uptime, without
 // finding a listed rival.
 func (in *Instance) hasNoSuccessorLocked(since time.Duration) bool {
-	isRead := in.list.askedAt >= since || in.cfg.Engine.Join && in.list.err != nil // with Join, only an operator starts a successor
-	return isRead && !slices.ContainsFunc(in.list.addresses, func(address string) bool {
+	isRead := in.list.AskedAt >= since || in.cfg.Engine.Join && in.list.Err != nil // with Join, only an operator starts a successor
+	return isRead && !slices.ContainsFunc(in.list.Addresses, func(address string) bool {
 		c, r := in.contacts[address], in.reportFromLocked(address)
 		return address != in.address && (c == nil || c.triedAt < since || r != nil && in.showsRivalLocked(r) && isListed(r, in.list))
 	})

@@ -27,7 +27,7 @@ func (in *Instance) eraseRecord() error {
 	// A list that is later than the record names every witness, and they accept too.
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	listAge := in.Uptime() - in.list.askedAt
+	listAge := in.Uptime() - in.list.AskedAt
 	mayHaveWitness := w.replica != nil && in.LeaseClock()-w.replica.LeaseClock-listAge < timing.WitnessesListed
 	if mayHaveWitness || in.cfg.Engine.StaysListed || w.hasFormerListing {
 		return fmt.Errorf("its former replica could still be resumed, so repair its directory or replace the instance: %w", err)

@@ -17,7 +17,7 @@ func (in *Instance) knownMembersLocked() *dir.KnownMembers {
 		return nil
 	}
 	known := new(dir.KnownMembers)
-	for _, m := range in.sightings.members() {
+	for _, m := range in.sightings.Members() {
 		startedAt := m.Since
 		if restartedAt, ok := in.promises[m.Address]; ok { // the next process must keep this promise too
 			startedAt = max(startedAt, restartedAt)
@@ -53,15 +53,15 @@ func (in *Instance) loadKnownMembers(address string) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for _, m := range known.Members {
-		in.sightings.addRecorded(member{Cluster: &m.Cluster, ID: m.ID, Address: m.Address, Since: recordedAt - m.Age, MayFound: m.MayFound})
+		in.sightings.AddRecorded(Member{Cluster: &m.Cluster, ID: m.ID, Address: m.Address, Since: recordedAt - m.Age, MayFound: m.MayFound})
 	}
 }
 
 // possibleFoundersLocked returns the members that may have bootstrapped a cluster during a restart. With Join, those from
 // the record count only if they are known to lack Join, since an instance that misses its resumption needs an operator.
-func (in *Instance) possibleFoundersLocked() sightings {
+func (in *Instance) possibleFoundersLocked() Sightings {
 	if !in.cfg.Engine.Join {
 		return in.sightings
 	}
-	return in.sightings.likelyFounders()
+	return in.sightings.LikelyFounders()
 }

@@ -143,7 +143,7 @@ func (in *Instance) replicaRecordLocked() *dir.ReplicaRecord {
 		return nil
 	}
 	r := &dir.ReplicaRecord{
-		ID: h.id, Cluster: f.cluster, Manifest: h.manifest, List: in.list.digest,
+		ID: h.id, Cluster: f.cluster, Manifest: h.manifest, List: in.list.Digest,
 		LeaseClock: in.LeaseClock(), Clock: in.Clock.Now().UnixMilli(),
 	}
 	ranFor := in.Uptime() - f.since

@@ -44,7 +44,7 @@ func (in *Instance) resumeTargetsLocked() (targets []string) {
 	case p == nil:
 		return nil
 	case in.gap(p.ReplicaRecord) < in.times.ShortGap, in.doubtStaysListedLocked(p) == "":
-		return in.list.addresses
+		return in.list.Addresses
 	}
 	for _, m := range p.Cluster.Members {
 		targets = append(targets, m.Address)
@@ -159,7 +159,7 @@ func (in *Instance) hasWitnessLocked(p *resumption) bool {
 	gap := in.gap(p.ReplicaRecord)
 	return in.findReportLocked(func(r *report.Report) bool {
 		given := in.contacts[r.Address].promise
-		return given != nil && in.list.has(r.Address) && r.Follows(p.Cluster) && given.Following-given.Following/8 > gap // an eighth for drift
+		return given != nil && in.list.Has(r.Address) && r.Follows(p.Cluster) && given.Following-given.Following/8 > gap // an eighth for drift
 	}) != nil
 }
 
@@ -170,31 +170,31 @@ func (in *Instance) isGapShortLocked(p *resumption) bool {
 	switch {
 	case in.gap(p.ReplicaRecord) >= in.times.ShortGap, in.omissionLocked(in.possibleFoundersLocked()) != "":
 		return false
-	case l.digest != p.List && !l.settled(in.times.Settle/2): // one answer may be a sample
+	case l.Digest != p.List && !l.Settled(in.times.Settle/2): // one answer may be a sample
 		return false
 	case in.cfg.Engine.Restore != "": // all may have been restarted to restore it
 		return false
 	}
-	return !slices.ContainsFunc(l.addresses, func(address string) bool {
+	return !slices.ContainsFunc(l.Addresses, func(address string) bool {
 		if address == in.address {
 			return false
 		}
 		r, c := in.reportFromLocked(address), in.contacts[address]
-		return r == nil || c.promise == nil || !c.promise.ListIsComplete || r.List != l.digest || r.Cluster != nil && !r.Follows(p.Cluster)
+		return r == nil || c.promise == nil || !c.promise.ListIsComplete || r.List != l.Digest || r.Cluster != nil && !r.Follows(p.Cluster)
 	})
 }
 
-// promises has, by address, the uptime at which an instance has learned of a resuming process there. The address may have
+// Promises has, by address, the uptime at which an instance has learned of a resuming process there. The address may have
 // left the list during the gap, and an answer from that time would pass for proof that its replica has ended.
-type promises map[string]time.Duration
+type Promises map[string]time.Duration
 
-// obstacle names a promise that forbids a founding by l, or returns "".
-func (all promises) obstacle(l *list, nameOf func(address string) string) string {
-	maps.DeleteFunc(all, func(_ string, at time.Duration) bool { return l.askedAt-at >= l.answerAge() })
+// Obstacle names a promise that forbids a founding by l, or returns "".
+func (all Promises) Obstacle(l *List, nameOf func(address string) string) string {
+	maps.DeleteFunc(all, func(_ string, at time.Duration) bool { return l.AskedAt-at >= l.AnswerAge() })
 	for _, address := range slices.Sorted(maps.Keys(all)) {
-		if !l.has(address) {
+		if !l.Has(address) {
 			return health.Advise(nameOf(address)+" is not listed, but may have restarted since DNS cached the discovery list",
-				fmt.Sprintf("Wait up to %v for the cached list to expire", l.answerAge()))
+				fmt.Sprintf("Wait up to %v for the cached list to expire", l.AnswerAge()))
 		}
 	}
 	return ""

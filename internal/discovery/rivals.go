@@ -31,15 +31,15 @@ func mostMembers(c *report.Cluster, match func(address string) bool) bool {
 
 // isListed reports whether l names the cluster in r: all its members or, if the sender has the same list, most of them.
 // Fewer may be addresses that have passed to another deployment.
-func isListed(r *report.Report, l *list) bool {
-	named, all := countMembers(r.Cluster, l.has)
-	return 2*named > all && (named == all || r.List == l.digest)
+func isListed(r *report.Report, l *List) bool {
+	named, all := countMembers(r.Cluster, l.Has)
+	return 2*named > all && (named == all || r.List == l.Digest)
 }
 
 // mayFollow reports whether the cluster in r is of the deployment that l describes. A single address proves nothing
 // while a cache may explain that the lists differ.
-func mayFollow(r *report.Report, l *list, listsUs bool) bool {
-	return listsUs && l.has(r.Address) && isListed(r, l) && (r.List == l.digest || len(r.Cluster.Members) > 1 || l.settled(timing.MaxAnswerAge))
+func mayFollow(r *report.Report, l *List, listsUs bool) bool {
+	return listsUs && l.Has(r.Address) && isListed(r, l) && (r.List == l.Digest || len(r.Cluster.Members) > 1 || l.Settled(timing.MaxAnswerAge))
 }
 
 // mayMergeLocked reports whether the cluster in r and this instance's list each other.
@@ -51,18 +51,18 @@ func (in *Instance) mayMergeLocked(r *report.Report) bool {
 // mayBelongLocked reports whether the sender of r, its latest report, may be of this deployment.
 func (in *Instance) mayBelongLocked(r *report.Report) bool {
 	l := in.list
-	namedAt, wasNamed := l.namedAt(r.Address)
+	namedAt, wasNamed := l.NamedAt(r.Address)
 	switch {
-	case in.contacts[r.Address].listsUs, in.sightings.knows(r.Cluster), wasNamed && l.askedAt-namedAt <= timing.ListMemory:
+	case in.contacts[r.Address].listsUs, in.sightings.Knows(r.Cluster), wasNamed && l.AskedAt-namedAt <= timing.ListMemory:
 		return true
-	case !wasNamed || !mostMembers(r.Cluster, l.wasNamed):
+	case !wasNamed || !mostMembers(r.Cluster, l.WasNamed):
 		return false
 	}
 	// The addresses may have passed to another deployment. Then the process is newer than the answers that named it,
 	// and has a list of its own, which lacks this instance for longer than a cache would.
 	startedAt := in.Uptime() - in.uptimeOfLocked(r)
-	wasListed := namedAt-startedAt >= timing.MaxAnswerAge && !in.sightings.hasOlder(r.Address, startedAt) // a dead member may stay listed
-	return wasListed || r.Unlisted || !l.settled(timing.MaxAnswerAge+timing.ListMemory)
+	wasListed := namedAt-startedAt >= timing.MaxAnswerAge && !in.sightings.HasOlder(r.Address, startedAt) // a dead member may stay listed
+	return wasListed || r.Unlisted || !l.Settled(timing.MaxAnswerAge+timing.ListMemory)
 }
 
 // findReportLocked returns the current report of another instance that matches, or nil. Of several it returns the one
@@ -124,15 +124,15 @@ func (in *Instance) yieldLocked(r *report.Report) {
 
 // mayBeListedLocked reports whether the list names the member at address, or may be a cached answer from before its start.
 func (in *Instance) mayBeListedLocked(address string) bool {
-	return in.list.has(address) || !in.sightings.hasOlder(address, in.list.askedAt-timing.MaxAnswerAge)
+	return in.list.Has(address) || !in.sightings.HasOlder(address, in.list.AskedAt-timing.MaxAnswerAge)
 }
 
 // delistedLocked returns the addresses that have left the list and are due for an exchange. Those that fail are tried
 // less often, since most have ended.
 func (in *Instance) delistedLocked() []string {
-	return slices.DeleteFunc(in.list.remembered(), func(address string) bool {
+	return slices.DeleteFunc(in.list.Remembered(), func(address string) bool {
 		c := in.contacts[address]
-		return in.list.has(address) || c != nil && c.err != nil && in.Uptime()-c.calledAt < in.times.Unit
+		return in.list.Has(address) || c != nil && c.err != nil && in.Uptime()-c.calledAt < in.times.Unit
 	})
 }
 
@@ -142,13 +142,13 @@ func (in *Instance) forgetDelistedLocked() {
 	if f := &in.following; in.hasLeaderLocked() && f.ran {
 		memory = timing.ListMemory
 	}
-	for _, address := range in.list.remembered() {
-		namedAt, _ := in.list.namedAt(address)
-		if in.list.askedAt-namedAt <= memory || slices.Contains(in.sightings.addresses(), address) {
+	for _, address := range in.list.Remembered() {
+		namedAt, _ := in.list.NamedAt(address)
+		if in.list.AskedAt-namedAt <= memory || slices.Contains(in.sightings.Addresses(), address) {
 			continue
 		}
 		if c := in.contacts[address]; memory == timing.ListMemory || c == nil || c.report == nil || in.Uptime()-c.heardAt > memory {
-			in.list.forget(address)
+			in.list.Forget(address)
 		}
 	}
 }
@@ -159,7 +159,7 @@ func (in *Instance) rivalWarningLocked() string {
 		return ""
 	}
 	r := in.findReportLocked(func(r *report.Report) bool {
-		return in.showsRivalLocked(r) && (in.list.has(r.Address) || in.contacts[r.Address].listsUs)
+		return in.showsRivalLocked(r) && (in.list.Has(r.Address) || in.contacts[r.Address].listsUs)
 	})
 	if r == nil {
 		return ""

@@ -22,7 +22,7 @@ func TestMayFollow(t *testing.T) {
 		"the sender is missing from the list": {[]int{1, 2, 3}, []int{2, 3, 9}, []int{2, 3, 9}, false},
 	} {
 		r, theirs := leaderReport(clusterOf(1, 1, c.voters...), c.voters[0]), listOf(time.Second, c.theirs...)
-		r.List = theirs.digest
-		require.Equal(t, c.want, mayFollow(r, listOf(time.Second, c.ours...), theirs.has(addr(9))), name)
+		r.List = theirs.Digest
+		require.Equal(t, c.want, mayFollow(r, listOf(time.Second, c.ours...), theirs.Has(addr(9))), name)
 	}
 }

@@ -76,9 +76,9 @@ func (in *Instance) rolloutLoop() {
 
 // tryListedLocked tries the addresses that are new, and one other in turn, so that a long wait causes little traffic.
 func (in *Instance) tryListedLocked() {
-	ro, listed := &in.rollout, in.list.addresses
+	ro, listed := &in.rollout, in.list.Addresses
 	ro.passAt = cmp.Or(ro.passAt, in.Uptime()+in.times.RolloutWait)
-	maps.DeleteFunc(ro.outcomes, func(address string, _ outcome) bool { return !in.list.has(address) })
+	maps.DeleteFunc(ro.outcomes, func(address string, _ outcome) bool { return !in.list.Has(address) })
 	own, _ := slices.BinarySearch(listed, in.address) // so that the instances try different addresses
 	ro.turn++
 	for i, tries := 0, 0; i < len(listed) && tries <= maxFirstTries; i++ {
@@ -100,7 +100,7 @@ func (in *Instance) checkRolloutLocked() (silent []string) {
 	case in.leaving, in.hostErr != nil, in.listProblemLocked() != "":
 		return nil
 	}
-	for _, address := range in.list.addresses {
+	for _, address := range in.list.Addresses {
 		switch o := ro.outcomes[address]; {
 		case address == in.address:
 		case o == outcomeMismatch, o == outcomeUnknown && !wasStalled: // the rollout itself adds addresses
@@ -154,7 +154,7 @@ func (in *Instance) noteMessage(address string, m *report.Message) {
 	case r.HasQuorum():
 		ro.holdUntil = now + in.times.RolloutWait
 	case m.Stalled || r.Cluster != nil && r.Quiet >= in.times.RolloutWait:
-		if ro.outcomes != nil && in.list.has(address) { // the sender has waited already
+		if ro.outcomes != nil && in.list.Has(address) { // the sender has waited already
 			ro.passAt = now
 		}
 	case r.Cluster != nil && r.Uptime-r.Quiet > in.times.Notice: // Quiet also begins anew at each start of a crash loop
@@ -163,7 +163,7 @@ func (in *Instance) noteMessage(address string, m *report.Message) {
 }
 
 func (in *Instance) needsOutcomeLocked(address string) bool {
-	return in.rollout.outcomes != nil && in.list.has(address)
+	return in.rollout.outcomes != nil && in.list.Has(address)
 }
 
 func (in *Instance) noteOutcomeLocked(address string, o outcome) {

@@ -150,11 +150,11 @@ func TestRulesOfDepartures(t *testing.T) {
 	})
 	runInBubble(t, "order_is_of_voter", func(t *testing.T, f *fixture) {
 		a, voter := f.open(1), leaderReport(clusterOf(1, 1, 2), 2)
-		voter.Sightings = map[uint64]report.Sighting{2: {List: listOf(1, 1, 2, 3).digest}}
+		voter.Sightings = map[uint64]report.Sighting{2: {List: listOf(1, 1, 2, 3).Digest}}
 		a.follow(voter) // by an answer without host 3, which may have named the voter's predecessor
 		a.settle(1, 3)
 		require.ErrorContains(t, a.offer(proposedBy(2, 3), a.report()), addr(2))
-		voter.Sightings = map[uint64]report.Sighting{2: {List: listOf(1, 1, 2).digest}}
+		voter.Sightings = map[uint64]report.Sighting{2: {List: listOf(1, 1, 2).Digest}}
 		a.follow(voter)
 		a.settle(1, 3)
 		require.NoError(t, a.offer(proposedBy(2, 3), a.report()))

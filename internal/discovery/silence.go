@@ -16,7 +16,7 @@ type wrongResponse struct{ error }
 // silentAddressesLocked returns the listed addresses at which the latest exchange has failed. Only the founder calls
 // every address, so a missing report alone shows nothing.
 func (in *Instance) silentAddressesLocked() []string {
-	return slices.DeleteFunc(slices.Clone(in.list.addresses), func(address string) bool {
+	return slices.DeleteFunc(slices.Clone(in.list.Addresses), func(address string) bool {
 		return address == in.address || in.exchangeErrorLocked(address) == nil
 	})
 }

@@ -122,10 +122,10 @@ func (in *Instance) observationLocked() *health.Instance {
 
 // listProblemLocked says what keeps this instance from finding itself in the list, or "".
 func (in *Instance) listProblemLocked() string {
-	if in.addressErr != nil && in.list.err == nil {
+	if in.addressErr != nil && in.list.Err == nil {
 		return in.addressErr.Error()
 	}
-	return in.list.problem(in.address)
+	return in.list.Problem(in.address)
 }
 
 // listWarningLocked says what a problem with the list means for a running cluster, or "".
@@ -141,7 +141,7 @@ func (in *Instance) listWarningLocked() string {
 // tlsWarningLocked names a listed instance that uses TLS while this one does not, or the reverse, or returns "".
 func (in *Instance) tlsWarningLocked() string {
 	t, suspicion := in.transport.Load(), ""
-	for _, address := range in.list.addresses {
+	for _, address := range in.list.Addresses {
 		if t == nil || address == in.address || in.reportFromLocked(address) != nil {
 			continue
 		}
@@ -176,7 +176,7 @@ func (in *Instance) isAloneLocked() bool {
 }
 
 func (in *Instance) listsOnlyItselfLocked() bool {
-	return len(in.list.addresses) == 1 && in.list.has(in.address)
+	return len(in.list.Addresses) == 1 && in.list.Has(in.address)
 }
 
 // WaitReason says what this instance waits for before it can take locks, or "" if it waits for nothing.
@@ -194,7 +194,7 @@ func (in *Instance) foundingObstacleLocked() (health.Cause, string) {
 		return health.BadList, problem
 	}
 	cause := health.NoCluster
-	for _, address := range in.list.addresses {
+	for _, address := range in.list.Addresses {
 		switch r := in.reportFromLocked(address); {
 		case r == nil || r.Follows(in.following.cluster):
 		case !r.Running():
@@ -207,7 +207,7 @@ func (in *Instance) foundingObstacleLocked() (health.Cause, string) {
 			return health.BadList, health.Message{
 				Problem: "a cluster is running at " + in.nameOf(address) + ", but has a different discovery list",
 				Step:    health.ListAdvice,
-				Details: "it may belong to another deployment, and has the voters " + peer.Printable(abbreviate(slices.Sorted(maps.Values(r.Cluster.Voters())))),
+				Details: "it may belong to another deployment, and has the voters " + peer.Printable(Abbreviate(slices.Sorted(maps.Values(r.Cluster.Voters())))),
 			}.String()
 		default:
 			return health.BadList, health.Advise("a cluster is running at "+in.nameOf(address)+", whose discovery list lacks this instance", health.ListAdvice)
@@ -221,7 +221,7 @@ func (in *Instance) foundingObstacleLocked() (health.Cause, string) {
 	}
 	founder := in.founderLocked()
 	switch r := in.reportFromLocked(founder); {
-	case in.list.keepsChanging():
+	case in.list.KeepsChanging():
 		return health.BadList, in.obstacleLocked()
 	case r == nil:
 		silent := in.silentAddressesLocked()
@@ -246,7 +246,7 @@ func (in *Instance) joinObstacleLocked() (health.Cause, string) {
 		}
 		return health.NoLeader, "the voters may be electing a leader"
 	}
-	for _, address := range in.list.addresses {
+	for _, address := range in.list.Addresses {
 		if r := in.reportFromLocked(address); r != nil && r.Waiting != "" {
 			return health.NoCluster, peer.Printable(r.Waiting)
 		}

@@ -17,7 +17,7 @@ const unknownNamespace = "Options.StaysListed has no effect: the kernel does not
 // inheritListingLocked continues the listing of the former process, which may be nil.
 func (in *Instance) inheritListingLocked(former *dir.Listing) {
 	e := &in.cfg.Engine
-	wasUnlisted := in.list.addresses != nil // an earlier answer has not given this process its address
+	wasUnlisted := in.list.Addresses != nil // an earlier answer has not given this process its address
 	switch {
 	case former == nil || !e.StaysListed || wasUnlisted:
 	case former.NetNamespace != e.NetNamespace:
@@ -30,7 +30,7 @@ func (in *Instance) inheritListingLocked(former *dir.Listing) {
 // updateListingLocked takes in the latest answer.
 func (in *Instance) updateListingLocked() {
 	switch e := &in.cfg.Engine; {
-	case !in.list.has(in.address):
+	case !in.list.Has(in.address):
 		in.listing = nil
 	case in.listing == nil && e.StaysListed && e.NetNamespace != 0:
 		in.listing = &dir.Listing{NetNamespace: e.NetNamespace, Since: in.LeaseClock()}
@@ -47,8 +47,8 @@ func (in *Instance) doubtStaysListedLocked(p *resumption) string {
 	case in.listing == nil || in.listing.Since > p.LeaseClock:
 		return "Options.StaysListed does not apply: nothing shows that the address stayed listed. That is normal after Shutdown, " +
 			"and at the first restart with the option. Otherwise check that the discovery list keeps the address of a crashed process"
-	case p.LeaseClock-in.listing.Since < in.list.answerAge():
-		return fmt.Sprintf("Options.StaysListed does not apply: the instance had been listed for less than %v, so a cached answer may have lacked it", in.list.answerAge())
+	case p.LeaseClock-in.listing.Since < in.list.AnswerAge():
+		return fmt.Sprintf("Options.StaysListed does not apply: the instance had been listed for less than %v, so a cached answer may have lacked it", in.list.AnswerAge())
 	}
 	return ""
 }
@@ -58,7 +58,7 @@ func (in *Instance) staysListedObstacleLocked(p *resumption) string {
 	if doubt := in.doubtStaysListedLocked(p); doubt != "" {
 		return doubt
 	}
-	wantsRestore := func(r *report.Report) bool { return r.WantsRestore && in.list.has(r.Address) }
+	wantsRestore := func(r *report.Report) bool { return r.WantsRestore && in.list.Has(r.Address) }
 	if in.wantsRestoreLocked() || in.findReportLocked(wantsRestore) != nil { // all may have been restarted for that
 		return "an instance has Options.Restore"
 	}
@@ -67,7 +67,7 @@ func (in *Instance) staysListedObstacleLocked(p *resumption) string {
 	knowsOtherCluster := func(r *report.Report) bool {
 		followsOther := r.Cluster != nil && !r.Follows(p.Cluster)
 		resumesOther := r.Recorded != "" && r.Recorded != p.Cluster.ID
-		return in.list.has(r.Address) && (followsOther || resumesOther)
+		return in.list.Has(r.Address) && (followsOther || resumesOther)
 	}
 	if r := in.findReportLocked(knowsOtherCluster); r != nil {
 		return r.Name() + " knows another cluster"
@@ -77,7 +77,7 @@ func (in *Instance) staysListedObstacleLocked(p *resumption) string {
 		return address != in.address && (c == nil || c.triedAt == 0)
 	}
 	patience := in.times.Response + in.Scheduling.Slack(raft.GoroutineWakeupsPerHandshake) // a dead machine never answers
-	if in.Uptime()-p.listedAt < patience && slices.ContainsFunc(in.list.addresses, isPending) {
+	if in.Uptime()-p.listedAt < patience && slices.ContainsFunc(in.list.Addresses, isPending) {
 		return "the other instances have had no time to answer"
 	}
 	return ""

@@ -85,7 +85,7 @@ func (in *Instance) knownRows() (rows []report.Row) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	c, all := cmp.Or(in.following.cluster, in.names.cluster, new(report.Cluster)), map[string]report.Member{in.address: {}}
-	for _, address := range in.list.addresses {
+	for _, address := range in.list.Addresses {
 		all[address] = report.Member{}
 	}
 	for _, m := range c.Members {

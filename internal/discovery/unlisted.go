@@ -10,7 +10,7 @@ import (
 func (in *Instance) askForLaterAnswer() {
 	const maxAsked = 8 // keeps the traffic linear when many instances start at once
 	in.mu.Lock()
-	isDue := in.address == "" && in.list.err == nil && in.list.askedAt < timing.MaxAnswerAge
+	isDue := in.address == "" && in.list.Err == nil && in.list.AskedAt < timing.MaxAnswerAge
 	in.mu.Unlock()
 	if !isDue {
 		return
@@ -22,7 +22,7 @@ func (in *Instance) askForLaterAnswer() {
 	defer in.mu.Unlock()
 	in.startExchangeLocked(in.searchLocked())
 	if in.findReportLocked(func(r *report.Report) bool { return r.Quiet >= in.times.Settle }) != nil {
-		for _, address := range in.list.addresses[:min(maxAsked, len(in.list.addresses))] { // the founder is among the first
+		for _, address := range in.list.Addresses[:min(maxAsked, len(in.list.Addresses))] { // the founder is among the first
 			in.startExchangeLocked(address)
 		}
 	}
