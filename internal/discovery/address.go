@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
@@ -71,13 +72,13 @@ func (in *Instance) findAddress(listed []string) {
 	switch {
 	case address == "":
 		err = in.takeAddress(listed)
-	case hasLostIP && IPOf(address).IsValid():
+	case hasLostIP && list.IPOf(address).IsValid():
 		err = in.moveNow(in.alternativesTo(address, listed))
 	case hasLostIP:
 		err = in.bindNameAgain(address)
 	case !isListed && in.cfg.Engine.Address == "":
 		err = in.replaceUnlistedAddress(address, listed)
-	case !IPOf(address).IsValid() && (last != nil || !isChecked):
+	case !list.IPOf(address).IsValid() && (last != nil || !isChecked):
 		err, in.checkedList = in.checkOwnName(address, listed, last), listed
 	}
 	in.mu.Lock()
@@ -93,7 +94,7 @@ func (in *Instance) takeAddress(candidates []string) error {
 		if listen := in.cfg.Engine.Listen; listen == "" {
 			err = in.listenAsListed(candidate)
 		} else if err = nil; !accepts(listen, candidate) {
-			err = fmt.Errorf("this machine is listed as %s, but Listen is %q: set Address to where the other instances dial this one", Abbreviate(local), listen)
+			err = fmt.Errorf("this machine is listed as %s, but Listen is %q: set Address to where the other instances dial this one", list.Abbreviate(local), listen)
 		}
 		if err == nil {
 			in.Log.Debug("the list names this instance", "address", candidate)

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
@@ -16,11 +17,11 @@ import (
 // will do.
 func (in *Instance) watchOwnIP(address string) {
 	var ip netip.Addr
-	switch e, isName := &in.cfg.Engine, !IPOf(address).IsValid(); {
+	switch e, isName := &in.cfg.Engine, !list.IPOf(address).IsValid(); {
 	case isName && e.Listen == e.Address: // the instance has bound the name
-		ip = IPOf(in.listener.Addr().String())
+		ip = list.IPOf(in.listener.Addr().String())
 	case e.Address == "":
-		ip = IPOf(address)
+		ip = list.IPOf(address)
 	}
 	if isOwn, err := in.ownIPs(); err != nil || !isOwn(ip) { // some sandboxes hide their interfaces
 		ip = netip.Addr{}
@@ -53,7 +54,7 @@ func (in *Instance) ownIPLoop() {
 // bindNameAgain listens at the new IP address of an instance that is listed by name. Its replica keeps running, since the
 // other instances know it by that name.
 func (in *Instance) bindNameAgain(address string) error {
-	lost := IPOf(in.listener.Addr().String())
+	lost := list.IPOf(in.listener.Addr().String())
 	ips := in.resolve(in.cfg.Engine.Lookup, address)
 	if len(ips) == 0 || slices.Contains(ips, lost) || slices.ContainsFunc(ips, netip.Addr.IsLoopback) {
 		return fmt.Errorf("this machine no longer has the address %v, and %s does not resolve to a new one yet", lost, address)
@@ -70,14 +71,12 @@ func (in *Instance) bindNameAgain(address string) error {
 // case, a listed address of this machine may be meant for another instance.
 func (in *Instance) replaceUnlistedAddress(address string, listed []string) error {
 	alternatives := in.alternativesTo(address, listed)
-	if IsLoopback(address) && !slices.ContainsFunc(listed, IsLoopback) {
+	if list.IsLoopback(address) && !slices.ContainsFunc(listed, list.IsLoopback) {
 		return in.moveNow(alternatives)
 	}
-	isSameFamily := func(other string) bool { return IPOf(other).Is4() == IPOf(address).Is4() }
+	isSameFamily := func(other string) bool { return list.IPOf(other).Is4() == list.IPOf(address).Is4() }
 	return in.moveAfterHandover(address, slices.DeleteFunc(alternatives, isSameFamily))
 }
-
-func IsLoopback(address string) bool { return IPOf(address).IsLoopback() }
 
 // alternativesTo returns the listed IP addresses of this machine that could take the place of address.
 func (in *Instance) alternativesTo(address string, listed []string) []string {
@@ -92,7 +91,7 @@ func (in *Instance) alternativesTo(address string, listed []string) []string {
 			continue
 		}
 		// Every instance would find itself at a loopback address, and bootstrap a cluster of its own.
-		leavesNetwork := IsLoopback(candidate) && !IsLoopback(address)
+		leavesNetwork := list.IsLoopback(candidate) && !list.IsLoopback(address)
 		if !leavesNetwork && accepts(cmp.Or(in.cfg.Engine.Listen, candidate), candidate) {
 			candidates = append(candidates, candidate)
 		}

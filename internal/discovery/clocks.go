@@ -96,7 +96,7 @@ func (in *Instance) leadClocksLocked() {
 	in.compareClocksLocked(followers, len(f.cluster.Members)/2+1)
 }
 
-// readClockLocked takes in the clocks in r, which answers a request that was sent at AskedAt on the lease clock.
+// readClockLocked takes in the clocks in r, which answers a request that was sent at askedAt on the lease clock.
 func (in *Instance) readClockLocked(r *report.Report, askedAt time.Duration) {
 	now := in.LeaseClock()
 	in.contactLocked(r.Address).clock = reading{r.Clock, askedAt, now}

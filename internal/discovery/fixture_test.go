@@ -16,6 +16,7 @@ import (
 	"github.com/benbjohnson/clock"
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
@@ -35,8 +36,8 @@ var (
 )
 
 // listOf returns the list that results from one answer.
-func listOf(askedAt time.Duration, hosts ...int) *List {
-	l := NewList(timing.MaxAnswerAge)
+func listOf(askedAt time.Duration, hosts ...int) *list.List {
+	l := list.New(timing.MaxAnswerAge)
 	l.Record(addrs(hosts...), nil, askedAt, 2*time.Second)
 	return l
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
@@ -50,7 +51,7 @@ func (in *Instance) defersFoundingLocked() bool {
 	if in.Uptime() >= timing.ProvenAge || in.hasLeaderLocked() || !slices.Contains(first, in.address) {
 		return false
 	}
-	for _, address := range Without(first, []string{in.address}) {
+	for _, address := range list.Without(first, []string{in.address}) {
 		r := in.reportFromLocked(address)
 		canFound := r != nil && !r.CannotFound && r.ChecksRivals() // a founder of release 6691710f lacks several safeguards
 		if canFound && in.uptimeOfLocked(r)-in.Uptime() > in.times.Settle {
@@ -86,7 +87,7 @@ func (in *Instance) obstacleLocked() string {
 }
 
 // omissionLocked names an instance that the list lacks although it may be running, or returns "".
-func (in *Instance) omissionLocked(members Sightings) string {
+func (in *Instance) omissionLocked(members list.Sightings) string {
 	l := in.list
 	if r := in.findReportLocked(func(r *report.Report) bool { return !l.Has(r.Address) && in.mayBelongLocked(r) }); r != nil {
 		return health.Advise(r.Name()+" is running, but is missing from the discovery list",

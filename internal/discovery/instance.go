@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
+	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
@@ -73,7 +74,7 @@ type Instance struct {
 	listing     *dir.Listing  // nil without StaysListed, and while the list lacks the address
 	hasLostIP   bool          // the machine no longer has ownIP
 	label       report.Label
-	list        *List
+	list        *list.List
 	contacts    map[string]*contact // the other instances, by address
 	turn        int                 // position in the list of the next address to try in a search
 	searchAfter time.Duration       // the uptime at which that one is due
@@ -87,13 +88,13 @@ type Instance struct {
 	crashes    int           // of the former processes in a row; see recentCrashesLocked
 	formerKeys []string      // and its keys, until the client has them
 	resuming   *resumption
-	promises   Promises
+	promises   list.Promises
 	absentAt   time.Duration // the latest uptime at which it was unlisted or paused, and so may have missed a founding
 
 	following   following
 	predecessor string // ID of the cluster that it gave up for a founding, until it follows one that runs
 	replaced    string // see report
-	sightings   Sightings
+	sightings   list.Sightings
 	hosted      *hosted
 	hostErr     error         // why the last replica has failed
 	hostAfter   time.Duration // the uptime until which it hosts no other
@@ -111,11 +112,11 @@ type Instance struct {
 // New checks the directory and, if the address is known, listens. The caller must then call Start or Close.
 func New(cfg Config) (*Instance, error) {
 	in := &Instance{
-		Env: proc.New(cfg.Process), cfg: cfg, id: rand.Text(), contacts: make(map[string]*contact), sightings: make(Sightings), promises: make(Promises),
+		Env: proc.New(cfg.Process), cfg: cfg, id: rand.Text(), contacts: make(map[string]*contact), sightings: make(list.Sightings), promises: make(list.Promises),
 		wake: make(chan struct{}, 1), replan: make(chan struct{}, 1), joined: make(chan struct{}),
 	}
 	in.times = timing.Derive(in.Env)
-	in.list = NewList(in.times.AnswerAge)
+	in.list = list.New(in.times.AnswerAge)
 	in.clocks.compared = make(chan struct{})
 	hostname, _ := os.Hostname() // without one, the address names the instance
 	in.label.Host, in.names.byAddress = cmp.Or(cfg.Engine.Host, hostname), make(map[string]report.Label)

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
@@ -41,15 +42,9 @@ func (in *Instance) hostAsListed(host string) string {
 	return in.list.HostAsListed(host)
 }
 
-// IPOf returns the IP address in address, or the zero value if it has a name.
-func IPOf(address string) netip.Addr {
-	parsed, _ := netip.ParseAddrPort(address)
-	return parsed.Addr()
-}
-
 // listenHint returns advice to append to err, the failure of a dial, or "".
 func listenHint(address string, err error) string {
-	if IPOf(address).IsValid() || !errors.Is(err, syscall.ECONNREFUSED) {
+	if list.IPOf(address).IsValid() || !errors.Is(err, syscall.ECONNREFUSED) {
 		return ""
 	}
 	_, port, _ := net.SplitHostPort(address)
@@ -132,7 +127,7 @@ func checkUnshared(address string, ips []netip.Addr, isOwn func(netip.Addr) bool
 		return nil
 	}
 	return fmt.Errorf("%s resolves to this machine and to others, %s: each entry of the list must be one instance. For the name of a service, use quorumlock.DNS",
-		address, Abbreviate(slices.SortedFunc(slices.Values(ips), netip.Addr.Compare)))
+		address, list.Abbreviate(slices.SortedFunc(slices.Values(ips), netip.Addr.Compare)))
 }
 
 // isShared reports whether ips has an own address and another machine's of the same family. Loopback addresses stand for

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
+	"github.com/quorumlock/quorumlock/internal/discovery/list"
 )
 
 // A restarted process must know the members that the former process knew. Otherwise a cached list that lacks them lets it
@@ -53,13 +54,13 @@ func (in *Instance) loadKnownMembers(address string) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for _, m := range known.Members {
-		in.sightings.AddRecorded(Member{Cluster: &m.Cluster, ID: m.ID, Address: m.Address, Since: recordedAt - m.Age, MayFound: m.MayFound})
+		in.sightings.AddRecorded(list.Member{Cluster: &m.Cluster, ID: m.ID, Address: m.Address, Since: recordedAt - m.Age, MayFound: m.MayFound})
 	}
 }
 
 // possibleFoundersLocked returns the members that may have bootstrapped a cluster during a restart. With Join, those from
 // the record count only if they are known to lack Join, since an instance that misses its resumption needs an operator.
-func (in *Instance) possibleFoundersLocked() Sightings {
+func (in *Instance) possibleFoundersLocked() list.Sightings {
 	if !in.cfg.Engine.Join {
 		return in.sightings
 	}

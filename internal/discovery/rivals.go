@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
@@ -31,14 +32,14 @@ func mostMembers(c *report.Cluster, match func(address string) bool) bool {
 
 // isListed reports whether l names the cluster in r: all its members or, if the sender has the same list, most of them.
 // Fewer may be addresses that have passed to another deployment.
-func isListed(r *report.Report, l *List) bool {
+func isListed(r *report.Report, l *list.List) bool {
 	named, all := countMembers(r.Cluster, l.Has)
 	return 2*named > all && (named == all || r.List == l.Digest)
 }
 
 // mayFollow reports whether the cluster in r is of the deployment that l describes. A single address proves nothing
 // while a cache may explain that the lists differ.
-func mayFollow(r *report.Report, l *List, listsUs bool) bool {
+func mayFollow(r *report.Report, l *list.List, listsUs bool) bool {
 	return listsUs && l.Has(r.Address) && isListed(r, l) && (r.List == l.Digest || len(r.Cluster.Members) > 1 || l.Settled(timing.MaxAnswerAge))
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
@@ -207,7 +208,7 @@ func (in *Instance) foundingObstacleLocked() (health.Cause, string) {
 			return health.BadList, health.Message{
 				Problem: "a cluster is running at " + in.nameOf(address) + ", but has a different discovery list",
 				Step:    health.ListAdvice,
-				Details: "it may belong to another deployment, and has the voters " + peer.Printable(Abbreviate(slices.Sorted(maps.Values(r.Cluster.Voters())))),
+				Details: "it may belong to another deployment, and has the voters " + peer.Printable(list.Abbreviate(slices.Sorted(maps.Values(r.Cluster.Voters())))),
 			}.String()
 		default:
 			return health.BadList, health.Advise("a cluster is running at "+in.nameOf(address)+", whose discovery list lacks this instance", health.ListAdvice)

@@ -1,4 +1,4 @@
-package discovery
+package list
 
 import (
 	"errors"
@@ -8,7 +8,22 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
+	"github.com/quorumlock/quorumlock/internal/testing/reporttest"
 )
+
+var (
+	addr       = reporttest.Addr
+	addrs      = reporttest.Addrs
+	clusterOf  = reporttest.ClusterOf
+	proposedBy = reporttest.ProposedBy
+)
+
+// listOf returns the list that results from one answer.
+func listOf(askedAt time.Duration, hosts ...int) *List {
+	l := New(timing.MaxAnswerAge)
+	l.Record(addrs(hosts...), nil, askedAt, 2*time.Second)
+	return l
+}
 
 func TestListSettles(t *testing.T) {
 	const settle = 2 * time.Second
@@ -27,7 +42,7 @@ func TestListSettles(t *testing.T) {
 		{"long after an error", [][]int{{1}, nil, {1}, {1}, {1}}, []int{1}, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			l := NewList(timing.MaxAnswerAge)
+			l := New(timing.MaxAnswerAge)
 			for i, hosts := range tt.answers {
 				var err error
 				if hosts == nil {

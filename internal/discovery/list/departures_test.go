@@ -1,4 +1,4 @@
-package discovery
+package list
 
 import (
 	"testing"

@@ -1,9 +1,8 @@
-package discovery
+package list
 
 import (
 	"cmp"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -14,9 +13,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
-	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/pkg/errs"
-	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
 // sampleChanges is the number of changes without a pause from which a list looks like a sample.
@@ -41,8 +37,8 @@ type List struct {
 	SharedBy string               // the lowest address that is known to share such an answer, or ""
 }
 
-// NewList returns a list without an answer. Its answers may be out of date by AnswerAge.
-func NewList(answerAge time.Duration) *List {
+// New returns a list without an answer. Its answers may be out of date by answerAge.
+func New(answerAge time.Duration) *List {
 	return &List{maxAge: answerAge, lastNamed: make(map[string]time.Duration), rooted: make(map[string]bool)}
 }
 
@@ -62,7 +58,7 @@ func (l *List) HasDropped(address string) bool {
 	return !l.Has(address) || (isLoneLoopback && l.Err != nil)
 }
 
-// Record takes in an answer that was requested at AskedAt, and reports whether the addresses have changed. After an
+// Record takes in an answer that was requested at askedAt, and reports whether the addresses have changed. After an
 // error, the addresses stay, so that a running cluster outlives its name server.
 func (l *List) Record(addresses []string, err error, askedAt, settle time.Duration) (changed bool) {
 	if l.Err, l.MayBeBehind = err, false; err != nil {
@@ -150,115 +146,4 @@ func (l *List) Problem(address string) string {
 				"in Kubernetes, use a headless Service (clusterIP: None) with publishNotReadyAddresses: true")
 	}
 	return ""
-}
-
-// Abbreviate formats addresses for a message.
-func Abbreviate[T any](addresses []T) string {
-	const shown = 5
-	if len(addresses) > shown {
-		return fmt.Sprintf("%s and %d more]", strings.TrimSuffix(fmt.Sprint(addresses[:shown]), "]"), len(addresses)-shown)
-	}
-	return fmt.Sprint(addresses)
-}
-
-// Normalize validates an answer, and returns its distinct addresses in canonical form, sorted.
-func Normalize(answer []string) (addresses []string, err error) {
-	if len(answer) == 0 {
-		return nil, errors.New("the discovery list is empty: it must name every instance, this one included")
-	}
-	for _, address := range answer {
-		hostport.Check(func(format string, args ...any) { err = cmp.Or(err, fmt.Errorf(format, args...)) }, "an address from Discover", address)
-		addresses = append(addresses, hostport.Canonical(address))
-	}
-	if err != nil {
-		return nil, err
-	}
-	slices.Sort(addresses)
-	return slices.Compact(addresses), nil
-}
-
-// listLoop calls Discover until the instance stops: every two seconds or, while instances wait for it, twice a second.
-func (in *Instance) listLoop() {
-	var timeout raft.Timeout
-	for hasAnswered, isSteady := false, false; ; {
-		askedAt := in.Uptime()
-		addresses, err := in.discover(&timeout)
-		if err == nil {
-			addresses = in.latestAnswer(addresses, askedAt)
-			in.findAddress(addresses)
-		}
-		in.recordAnswer(addresses, err, askedAt)
-		in.askForLaterAnswer()
-		if hasAnswered = hasAnswered || err == nil; !hasAnswered && errors.Is(err, errs.ErrOptions) {
-			in.Log.Error("this instance has failed", "err", err)
-			in.cfg.OnFailure(err)
-			return
-		}
-		for polls, due := 1, false; !due; polls++ {
-			wait := in.times.ListPoll
-			if isSteady { // otherwise the list might need another answer to settle
-				wait = in.schedule.Until(wait)
-			}
-			if !in.Sleep(wait) {
-				return
-			}
-			in.mu.Lock()
-			isSteady = in.isSteadyLocked()
-			due = !isSteady || in.list.MayBeBehind || polls == 4
-			in.mu.Unlock()
-		}
-	}
-}
-
-func (in *Instance) recordAnswer(addresses []string, err error, askedAt time.Duration) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if in.list.Record(addresses, err, askedAt, in.times.Settle) {
-		in.revision++
-		in.signalLocked()
-	}
-	if !in.list.Has(in.address) {
-		in.absentAt = in.Uptime()
-	}
-	if err == nil {
-		in.updateListingLocked()
-	}
-	if in.isStartingClusterLocked() && in.list.HasDropped(in.address) { // other instances may bootstrap a cluster without this one
-		in.Log.Warn("the list no longer names this instance: giving up the new cluster", "address", in.address)
-		in.stopFoundingLocked()
-	}
-	in.forgetDelistedLocked()
-}
-
-// discover calls Discover once. The call runs in a goroutine that Close does not wait for, since it is the program's
-// code. If it outlasts its context, the list counts as failing until it returns.
-func (in *Instance) discover(timeout *raft.Timeout) ([]string, error) {
-	attempt, start := timeout.Begin(in.times.FirstLookup), in.Uptime()
-	ctx, cancel := in.Clock.WithTimeout(in.Ctx, attempt.TimeLimit)
-	defer cancel()
-	var answer []string
-	returned := make(chan error, 1)
-	go func() {
-		var err error
-		answer, err = in.cfg.Discover(ctx)
-		returned <- err
-	}()
-	var err error
-	select {
-	case err = <-returned:
-	case <-ctx.Done():
-		in.recordAnswer(nil, fmt.Errorf("the call of Discover has not returned for %v", attempt.TimeLimit), start)
-		select {
-		case err = <-returned:
-		case <-in.Ctx.Done():
-			return nil, in.Err()
-		}
-	}
-	if attempt.End(in.Uptime()-start, err == nil); err != nil {
-		return nil, fmt.Errorf("discovery has failed: %w", err)
-	}
-	in.mu.Lock()
-	in.list.RecordRooted(answer)
-	in.mu.Unlock()
-	return Normalize(answer)
 }

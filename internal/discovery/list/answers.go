@@ -1,4 +1,4 @@
-package discovery
+package list
 
 import (
 	"maps"
@@ -22,12 +22,14 @@ func replaces(a *report.SharedAnswer, answer, members []string) bool {
 	return len(added) > 0 && len(Without(added, a.Added)) == 0 && len(Without(removed, Without(a.Removed, members))) == 0
 }
 
-// Without returns the addresses that are not among the others, which must be sorted.
-func Without(addresses, others []string) []string {
-	return slices.DeleteFunc(slices.Clone(addresses), func(address string) bool {
-		_, found := slices.BinarySearch(others, address)
-		return found
-	})
+// lowestWith returns the answer with these addresses that is from the lowest address, or nil.
+func lowestWith(answers []*report.SharedAnswer, addresses []string) (lowest *report.SharedAnswer) {
+	for _, a := range answers {
+		if slices.Equal(a.Addresses, addresses) && (lowest == nil || a.From < lowest.From) {
+			lowest = a
+		}
+	}
+	return lowest
 }
 
 // An answerHistory is what an instance's own answers have shown. Its times are the uptimes of their requests.
@@ -39,11 +41,6 @@ type answerHistory struct {
 
 	latest   []string      // the answer that seems to be the latest
 	latestAt time.Duration // when it was last returned
-}
-
-type listedTimes struct {
-	first, last time.Duration // when an answer named the address
-	ended       time.Duration // when one lacked it that was too late to be from before its start, or 0
 }
 
 // record takes in an answer. An earlier one stays the latest for at most patience after it was last returned.
@@ -89,6 +86,11 @@ func (h *answerHistory) isOld(address string) bool {
 	return times == nil || h.askedAt-times.first >= timing.MaxAnswerAge
 }
 
+type listedTimes struct {
+	first, last time.Duration // when an answer named the address
+	ended       time.Duration // when one lacked it that was too late to be from before its start, or 0
+}
+
 // Share returns the latest answer of the instance at from, or nil if it may be a sample or can replace no other.
 func (l *List) Share(from string) *report.SharedAnswer {
 	h := &l.history
@@ -97,18 +99,6 @@ func (l *List) Share(from string) *report.SharedAnswer {
 		return nil
 	}
 	return &report.SharedAnswer{From: from, Addresses: h.latest, Added: added, Removed: Without(slices.Sorted(maps.Keys(h.named)), h.latest)}
-}
-
-// latestAnswer returns the answer that was requested at AskedAt or, during a long outage, a later one in its place.
-func (in *Instance) latestAnswer(answer []string, askedAt time.Duration) []string {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.list.NoteOwn(answer, askedAt, in.times.Notice)
-	if in.hasLeaderLocked() {
-		return answer
-	}
-	direct, relayed := in.sharedAnswersLocked()
-	return in.list.ChooseLatest(answer, direct, relayed, in.sightings.Addresses())
 }
 
 // NoteOwn takes in the instance's own answer, before a shared answer can take its place. An earlier own answer stays the
@@ -136,38 +126,4 @@ func (l *List) ChooseLatest(own []string, direct, relayed []*report.SharedAnswer
 		l.SharedBy = a.From
 	}
 	return latest
-}
-
-// lowestWith returns the answer with these addresses that is from the lowest address, or nil.
-func lowestWith(answers []*report.SharedAnswer, addresses []string) (lowest *report.SharedAnswer) {
-	for _, a := range answers {
-		if slices.Equal(a.Addresses, addresses) && (lowest == nil || a.From < lowest.From) {
-			lowest = a
-		}
-	}
-	return lowest
-}
-
-// sharedAnswersLocked returns the answers that this instance and those in contact with it share, and those that they relay.
-func (in *Instance) sharedAnswersLocked() (direct, relayed []*report.SharedAnswer) {
-	// Whoever shares an answer may have to found by it. With Join, its list need not even be right.
-	if !in.cfg.Engine.Join && in.Uptime() >= in.hostAfter && in.Uptime()-in.following.quorumAt >= timing.MaxAnswerAge {
-		if own := in.list.Share(in.address); own != nil {
-			direct = append(direct, own)
-		}
-	}
-	for _, address := range Without(slices.Sorted(maps.Keys(in.contacts)), []string{in.address}) {
-		r := in.reportFromLocked(address)
-		if r == nil || r.Answer == nil {
-			continue
-		}
-		switch canonical, err := Normalize(r.Answer.Addresses); {
-		case err != nil || !slices.Equal(canonical, r.Answer.Addresses):
-		case r.Answer.From == address:
-			direct = append(direct, r.Answer)
-		default:
-			relayed = append(relayed, r.Answer)
-		}
-	}
-	return direct, relayed
 }

@@ -1,0 +1,26 @@
+package list
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
+)
+
+// Promises has, by address, the uptime at which an instance has learned of a resuming process there. The address may have
+// left the list during the gap, and an answer from that time would pass for proof that its replica has ended.
+type Promises map[string]time.Duration
+
+// Obstacle names a promise that forbids a founding by l, or returns "".
+func (all Promises) Obstacle(l *List, nameOf func(address string) string) string {
+	maps.DeleteFunc(all, func(_ string, at time.Duration) bool { return l.AskedAt-at >= l.AnswerAge() })
+	for _, address := range slices.Sorted(maps.Keys(all)) {
+		if !l.Has(address) {
+			return health.Advise(nameOf(address)+" is not listed, but may have restarted since DNS cached the discovery list",
+				fmt.Sprintf("Wait up to %v for the cached list to expire", l.AnswerAge()))
+		}
+	}
+	return ""
+}

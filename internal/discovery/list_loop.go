@@ -1,0 +1,160 @@
+package discovery
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/list"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+)
+
+// listLoop calls Discover until the instance stops: every two seconds or, while instances wait for it, twice a second.
+func (in *Instance) listLoop() {
+	var timeout raft.Timeout
+	for hasAnswered, isSteady := false, false; ; {
+		askedAt := in.Uptime()
+		addresses, err := in.discover(&timeout)
+		if err == nil {
+			addresses = in.latestAnswer(addresses, askedAt)
+			in.findAddress(addresses)
+		}
+		in.recordAnswer(addresses, err, askedAt)
+		in.askForLaterAnswer()
+		if hasAnswered = hasAnswered || err == nil; !hasAnswered && errors.Is(err, errs.ErrOptions) {
+			in.Log.Error("this instance has failed", "err", err)
+			in.cfg.OnFailure(err)
+			return
+		}
+		for polls, due := 1, false; !due; polls++ {
+			wait := in.times.ListPoll
+			if isSteady { // otherwise the list might need another answer to settle
+				wait = in.schedule.Until(wait)
+			}
+			if !in.Sleep(wait) {
+				return
+			}
+			in.mu.Lock()
+			isSteady = in.isSteadyLocked()
+			due = !isSteady || in.list.MayBeBehind || polls == 4
+			in.mu.Unlock()
+		}
+	}
+}
+
+func (in *Instance) recordAnswer(addresses []string, err error, askedAt time.Duration) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.list.Record(addresses, err, askedAt, in.times.Settle) {
+		in.revision++
+		in.signalLocked()
+	}
+	if !in.list.Has(in.address) {
+		in.absentAt = in.Uptime()
+	}
+	if err == nil {
+		in.updateListingLocked()
+	}
+	if in.isStartingClusterLocked() && in.list.HasDropped(in.address) { // other instances may bootstrap a cluster without this one
+		in.Log.Warn("the list no longer names this instance: giving up the new cluster", "address", in.address)
+		in.stopFoundingLocked()
+	}
+	in.forgetDelistedLocked()
+}
+
+// discover calls Discover once. The call runs in a goroutine that Close does not wait for, since it is the program's
+// code. If it outlasts its context, the list counts as failing until it returns.
+func (in *Instance) discover(timeout *raft.Timeout) ([]string, error) {
+	attempt, start := timeout.Begin(in.times.FirstLookup), in.Uptime()
+	ctx, cancel := in.Clock.WithTimeout(in.Ctx, attempt.TimeLimit)
+	defer cancel()
+	var answer []string
+	returned := make(chan error, 1)
+	go func() {
+		var err error
+		answer, err = in.cfg.Discover(ctx)
+		returned <- err
+	}()
+	var err error
+	select {
+	case err = <-returned:
+	case <-ctx.Done():
+		in.recordAnswer(nil, fmt.Errorf("the call of Discover has not returned for %v", attempt.TimeLimit), start)
+		select {
+		case err = <-returned:
+		case <-in.Ctx.Done():
+			return nil, in.Err()
+		}
+	}
+	if attempt.End(in.Uptime()-start, err == nil); err != nil {
+		return nil, fmt.Errorf("discovery has failed: %w", err)
+	}
+	in.mu.Lock()
+	in.list.RecordRooted(answer)
+	in.mu.Unlock()
+	return list.Normalize(answer)
+}
+
+// latestAnswer returns the answer that was requested at askedAt or, during a long outage, a later one in its place.
+func (in *Instance) latestAnswer(answer []string, askedAt time.Duration) []string {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.list.NoteOwn(answer, askedAt, in.times.Notice)
+	if in.hasLeaderLocked() {
+		return answer
+	}
+	direct, relayed := in.sharedAnswersLocked()
+	return in.list.ChooseLatest(answer, direct, relayed, in.sightings.Addresses())
+}
+
+// sharedAnswersLocked returns the answers that this instance and those in contact with it share, and those that they relay.
+func (in *Instance) sharedAnswersLocked() (direct, relayed []*report.SharedAnswer) {
+	// Whoever shares an answer may have to found by it. With Join, its list need not even be right.
+	if !in.cfg.Engine.Join && in.Uptime() >= in.hostAfter && in.Uptime()-in.following.quorumAt >= timing.MaxAnswerAge {
+		if own := in.list.Share(in.address); own != nil {
+			direct = append(direct, own)
+		}
+	}
+	for _, address := range list.Without(slices.Sorted(maps.Keys(in.contacts)), []string{in.address}) {
+		r := in.reportFromLocked(address)
+		if r == nil || r.Answer == nil {
+			continue
+		}
+		switch canonical, err := list.Normalize(r.Answer.Addresses); {
+		case err != nil || !slices.Equal(canonical, r.Answer.Addresses):
+		case r.Answer.From == address:
+			direct = append(direct, r.Answer)
+		default:
+			relayed = append(relayed, r.Answer)
+		}
+	}
+	return direct, relayed
+}
+
+// askForLaterAnswer lets a new instance hear of a shared answer while a cached one lacks it. Nobody can call it yet, since
+// it takes the address to listen at from its list.
+func (in *Instance) askForLaterAnswer() {
+	const maxAsked = 8 // keeps the traffic linear when many instances start at once
+	in.mu.Lock()
+	isDue := in.address == "" && in.list.Err == nil && in.list.AskedAt < timing.MaxAnswerAge
+	in.mu.Unlock()
+	if !isDue {
+		return
+	}
+	if in.transport.Load() == nil {
+		in.serveAt(nil)
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.startExchangeLocked(in.searchLocked())
+	if in.findReportLocked(func(r *report.Report) bool { return r.Quiet >= in.times.Settle }) != nil {
+		for _, address := range in.list.Addresses[:min(maxAsked, len(in.list.Addresses))] { // the founder is among the first
+			in.startExchangeLocked(address)
+		}
+	}
+}
