@@ -73,13 +73,13 @@ func (in *Instance) findAddress(listed []string) {
 	case address == "":
 		err = in.takeAddress(listed)
 	case hasLostIP && list.IPOf(address).IsValid():
-		err = in.moveNow(in.alternativesTo(address, listed))
+		err = in.moveNow(in.resolver.alternativesTo(address, listed))
 	case hasLostIP:
 		err = in.bindNameAgain(address)
 	case !isListed && in.cfg.Engine.Address == "":
 		err = in.replaceUnlistedAddress(address, listed)
 	case !list.IPOf(address).IsValid() && (last != nil || !isChecked):
-		err, in.checkedList = in.checkOwnName(address, listed, last), listed
+		err, in.checkedList = in.resolver.checkOwnName(address, listed, last), listed
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -89,7 +89,7 @@ func (in *Instance) findAddress(listed []string) {
 // takeAddress takes the first of the candidates that is this machine's. If Listen is set, the address must match it.
 // Otherwise it must be free, so several instances can share a machine.
 func (in *Instance) takeAddress(candidates []string) error {
-	local, err := in.localAddresses(candidates)
+	local, err := in.resolver.localAddresses(candidates)
 	for _, candidate := range local {
 		if listen := in.cfg.Engine.Listen; listen == "" {
 			err = in.listenAsListed(candidate)

@@ -23,7 +23,7 @@ func (in *Instance) watchOwnIP(address string) {
 	case e.Address == "":
 		ip = list.IPOf(address)
 	}
-	if isOwn, err := in.ownIPs(); err != nil || !isOwn(ip) { // some sandboxes hide their interfaces
+	if isOwn, err := in.resolver.ownIPs(); err != nil || !isOwn(ip) { // some sandboxes hide their interfaces
 		ip = netip.Addr{}
 	}
 	in.mu.Lock()
@@ -42,7 +42,7 @@ func (in *Instance) ownIPLoop() {
 		if !ip.IsValid() {
 			continue
 		}
-		isOwn, err := in.ownIPs()
+		isOwn, err := in.resolver.ownIPs()
 		in.mu.Lock()
 		if err == nil && in.ownIP == ip {
 			in.hasLostIP = !isOwn(ip)
@@ -55,7 +55,7 @@ func (in *Instance) ownIPLoop() {
 // other instances know it by that name.
 func (in *Instance) bindNameAgain(address string) error {
 	lost := list.IPOf(in.listener.Addr().String())
-	ips := in.resolve(in.cfg.Engine.Lookup, address)
+	ips := in.resolver.resolve(in.resolver.lookup, address)
 	if len(ips) == 0 || slices.Contains(ips, lost) || slices.ContainsFunc(ips, netip.Addr.IsLoopback) {
 		return fmt.Errorf("this machine no longer has the address %v, and %s does not resolve to a new one yet", lost, address)
 	}
@@ -70,7 +70,7 @@ func (in *Instance) bindNameAgain(address string) error {
 // record for loopback. Or it may have lacked one IP family, since A and AAAA records are cached separately. In any other
 // case, a listed address of this machine may be meant for another instance.
 func (in *Instance) replaceUnlistedAddress(address string, listed []string) error {
-	alternatives := in.alternativesTo(address, listed)
+	alternatives := in.resolver.alternativesTo(address, listed)
 	if list.IsLoopback(address) && !slices.ContainsFunc(listed, list.IsLoopback) {
 		return in.moveNow(alternatives)
 	}
@@ -79,7 +79,7 @@ func (in *Instance) replaceUnlistedAddress(address string, listed []string) erro
 }
 
 // alternativesTo returns the listed IP addresses of this machine that could take the place of address.
-func (in *Instance) alternativesTo(address string, listed []string) []string {
+func (r *resolver) alternativesTo(address string, listed []string) []string {
 	own, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return nil
@@ -92,11 +92,11 @@ func (in *Instance) alternativesTo(address string, listed []string) []string {
 		}
 		// Every instance would find itself at a loopback address, and bootstrap a cluster of its own.
 		leavesNetwork := list.IsLoopback(candidate) && !list.IsLoopback(address)
-		if !leavesNetwork && accepts(cmp.Or(in.cfg.Engine.Listen, candidate), candidate) {
+		if !leavesNetwork && accepts(cmp.Or(r.listen, candidate), candidate) {
 			candidates = append(candidates, candidate)
 		}
 	}
-	local, _ := in.localAddresses(candidates) // the next answer brings another attempt
+	local, _ := r.localAddresses(candidates) // the next answer brings another attempt
 	return local
 }
 

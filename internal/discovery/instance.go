@@ -50,6 +50,7 @@ type Instance struct {
 	times     timing.Times
 	id        string
 	names     hostnames
+	resolver  resolver
 	dir       *dir.Directory
 	recorder  recorder
 	schedule  raft.Schedule                  // shared with the hosted replica
@@ -59,11 +60,10 @@ type Instance struct {
 	replan    chan struct{}                  // makes a leader plan the members now
 	joined    chan struct{}                  // see Joined
 
-	tableTimeout    raft.Timeout     // for the leader's table of instances
-	lookupInstances lookupFunc       // doubts the hosts file; nil on a simulated network
-	formerRecord    *dir.Record      // what the directory had at the start, whoever left it; after New, only listLoop uses it
-	checkedList     []string         // the answer by which the own name was last checked; only listLoop uses it
-	listener        *movableListener // nil until the instance listens; after New, only listLoop uses it
+	tableTimeout raft.Timeout     // for the leader's table of instances
+	formerRecord *dir.Record      // what the directory had at the start, whoever left it; after New, only listLoop uses it
+	checkedList  []string         // the answer by which the own name was last checked; only listLoop uses it
+	listener     *movableListener // nil until the instance listens; after New, only listLoop uses it
 
 	mu          sync.Mutex    // guards the fields below; acquired before the mutexes of the client
 	address     string        // "" until it is found in the list
@@ -122,7 +122,7 @@ func New(cfg Config) (*Instance, error) {
 	in.label.Host, in.names.byAddress = cmp.Or(cfg.Engine.Host, hostname), make(map[string]report.Label)
 	in.tableTimeout.MaxFactor = 4 // a page has other reads to make
 	in.cfg.Engine.Schedule = &in.schedule
-	in.lookUpAsListed()
+	in.setUpResolver()
 	in.hostBackoff = backoff.Exponential{Min: in.times.MinHostBackoff, Max: in.times.MaxHostBackoff}
 	err := in.readBackup()
 	if err == nil {

@@ -10,30 +10,45 @@ import (
 	"slices"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
-// This file resolves the entries of the list, and tells which are this machine's.
-
 type lookupFunc = func(ctx context.Context, host string) ([]netip.Addr, error)
 
-// lookUpAsListed makes this instance and its replicas look up each name with the trailing dot that the list gave it.
-func (in *Instance) lookUpAsListed() {
-	network := in.cfg.Engine.Network().OrDefault()
-	if network.Lookup == nil {
-		return
-	}
+// A resolver looks up the entries of the list, and tells which are this machine's. It is immutable.
+type resolver struct {
+	ctx     context.Context // ends the lookups
+	timeout time.Duration   // of one lookup
+	listen  string          // Options.Listen
+
+	lookup          lookupFunc // nil on a network without names
+	lookupInstances lookupFunc // doubts the hosts file; nil on a simulated network
+	interfaceAddrs  func() ([]net.Addr, error)
+}
+
+// setUpResolver makes this instance and its replicas look up each name with the trailing dot that the list gave it.
+func (in *Instance) setUpResolver() {
+	e := &in.cfg.Engine
 	asListed := func(lookup lookupFunc) lookupFunc {
 		return func(ctx context.Context, host string) ([]netip.Addr, error) {
 			return lookup(ctx, in.hostAsListed(host))
 		}
 	}
-	if in.cfg.Engine.Dial == nil {
-		in.lookupInstances = asListed(hostport.LookupInstances)
+	in.resolver = resolver{ctx: in.Ctx, timeout: in.times.Stuck, listen: e.Listen, interfaceAddrs: e.InterfaceAddrs}
+	if e.InterfaceAddrs == nil {
+		in.resolver.interfaceAddrs = net.InterfaceAddrs
 	}
-	in.cfg.Engine.Dial, in.cfg.Engine.Lookup = network.Dial, asListed(network.Lookup)
+	if network := e.Network().OrDefault(); network.Lookup != nil {
+		if e.Dial == nil {
+			in.resolver.lookupInstances = asListed(hostport.LookupInstances)
+		}
+		e.Dial = network.Dial
+		e.Lookup = asListed(network.Lookup)
+	}
+	in.resolver.lookup = e.Lookup
 }
 
 func (in *Instance) hostAsListed(host string) string {
@@ -53,16 +68,16 @@ func listenHint(address string, err error) string {
 
 // checkOwnName returns an error if the other instances cannot reach this one alone at address, which has a host name.
 // If a lookup fails, it returns its last result.
-func (in *Instance) checkOwnName(address string, listed []string, last error) error {
-	own := in.resolve(in.cfg.Engine.Lookup, address)
-	isOwn, err := in.ownIPs()
+func (r *resolver) checkOwnName(address string, listed []string, last error) error {
+	own := r.resolve(r.lookup, address)
+	isOwn, err := r.ownIPs()
 	if len(own) == 0 || err != nil {
 		return last
 	}
 	if len(listed) == 1 { // otherwise the instances reach each other, and see who answers
 		ips := own
-		if in.lookupInstances != nil && !isShared(own, isOwn) { // the hosts file may hide that it is the name of a service
-			ips = in.resolve(in.lookupInstances, address)
+		if r.lookupInstances != nil && !isShared(own, isOwn) { // the hosts file may hide that it is the name of a service
+			ips = r.resolve(r.lookupInstances, address)
 		}
 		if len(ips) == 0 {
 			return last
@@ -70,11 +85,11 @@ func (in *Instance) checkOwnName(address string, listed []string, last error) er
 		return checkUnshared(address, ips, isOwn)
 	}
 	isElsewhere := func(ip netip.Addr) bool { return !isOwn(ip) }
-	if !own[0].IsLoopback() || !hostport.Same(cmp.Or(in.cfg.Engine.Listen, address), address) {
+	if !own[0].IsLoopback() || !hostport.Same(cmp.Or(r.listen, address), address) {
 		return nil
 	}
 	for _, other := range listed {
-		if slices.ContainsFunc(in.resolve(in.cfg.Engine.Lookup, other), isElsewhere) {
+		if slices.ContainsFunc(r.resolve(r.lookup, other), isElsewhere) {
 			_, port, _ := net.SplitHostPort(address)
 			return fmt.Errorf("%s resolves to %v on its own machine, where %s cannot reach it: set Listen to %q", address, own[0], other, ":"+port)
 		}
@@ -83,12 +98,8 @@ func (in *Instance) checkOwnName(address string, listed []string, last error) er
 }
 
 // ownIPs returns a function that reports whether an IP address is this machine's.
-func (in *Instance) ownIPs() (func(netip.Addr) bool, error) {
-	interfaceAddrs := in.cfg.Engine.InterfaceAddrs
-	if interfaceAddrs == nil {
-		interfaceAddrs = net.InterfaceAddrs
-	}
-	own, err := interfaceAddrs()
+func (r *resolver) ownIPs() (func(netip.Addr) bool, error) {
+	own, err := r.interfaceAddrs()
 	if err != nil {
 		return nil, fmt.Errorf("the addresses of this machine are unknown, so set Address: %w", err)
 	}
@@ -97,15 +108,15 @@ func (in *Instance) ownIPs() (func(netip.Addr) bool, error) {
 
 // localAddresses returns the listed addresses whose host is this machine. If a name also resolves to other machines, it
 // leaves that out and returns an error too.
-func (in *Instance) localAddresses(listed []string) (local []string, err error) {
-	isOwn, err := in.ownIPs()
+func (r *resolver) localAddresses(listed []string) (local []string, err error) {
+	isOwn, err := r.ownIPs()
 	if err != nil {
 		return nil, err
 	}
 	resolved := make([][]netip.Addr, len(listed))
 	var lookups sync.WaitGroup
 	for i, address := range listed {
-		lookups.Go(func() { resolved[i] = in.resolve(in.cfg.Engine.Lookup, address) })
+		lookups.Go(func() { resolved[i] = r.resolve(r.lookup, address) })
 	}
 	lookups.Wait()
 	for i, ips := range resolved {
@@ -149,7 +160,7 @@ func isShared(ips []netip.Addr, isOwn func(netip.Addr) bool) bool {
 
 // resolve returns the IP addresses of the host in address. It returns none if the lookup fails, since the next answer
 // of Discover brings another attempt.
-func (in *Instance) resolve(lookup lookupFunc, address string) []netip.Addr {
+func (r *resolver) resolve(lookup lookupFunc, address string) []netip.Addr {
 	host, _, _ := net.SplitHostPort(address)
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return []netip.Addr{ip}
@@ -157,7 +168,7 @@ func (in *Instance) resolve(lookup lookupFunc, address string) []netip.Addr {
 	if lookup == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(in.Ctx, in.times.Stuck)
+	ctx, cancel := context.WithTimeout(r.ctx, r.timeout)
 	defer cancel()
 	ips, _ := lookup(ctx, host)
 	return ips

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -33,25 +34,26 @@ func TestOwnNameIsChecked(t *testing.T) {
 		"loopback with Listen":         {own: "127.0.1.1", other: "10.0.0.2", listen: ":7000"},
 		"loopback on a shared machine": {own: "127.0.1.1", other: "10.0.0.1"},
 	} {
-		runInBubble(t, name, func(t *testing.T, f *fixture) {
-			in := f.open(1, func(cfg *Config) {
-				cfg.Engine.Listen, cfg.Engine.Lookup = c.listen, lookupIn(map[string]string{"own": c.own, "other": c.other})
-				cfg.Engine.InterfaceAddrs = func() ([]net.Addr, error) {
+		t.Run(name, func(t *testing.T) {
+			r := resolver{
+				ctx: t.Context(), timeout: time.Minute, listen: c.listen,
+				lookup:          lookupIn(map[string]string{"own": c.own, "other": c.other}),
+				lookupInstances: lookupIn(map[string]string{"own": c.inDNS}),
+				interfaceAddrs: func() ([]net.Addr, error) {
 					mask := net.CIDRMask(24, 32)
 					return []net.Addr{&net.IPNet{IP: net.IP{10, 0, 0, 1}, Mask: mask}, &net.IPNet{IP: net.IP{10, 0, 1, 1}, Mask: mask}}, nil
-				}
-			})
-			in.lookupInstances = lookupIn(map[string]string{"own": c.inDNS})
+				},
+			}
 			listed := []string{"own:7000"}
 			if c.other != "" {
 				listed = append(listed, "other:7000")
 			}
-			if err := in.checkOwnName(listed[0], listed, nil /* last */); c.want == "" {
+			if err := r.checkOwnName(listed[0], listed, nil /* last */); c.want == "" {
 				require.NoError(t, err)
 			} else {
 				require.ErrorContains(t, err, c.want)
-				in.cfg.Engine.Lookup = lookupIn(nil)
-				require.Equal(t, err, in.checkOwnName(listed[0], listed, err), "while lookups fail")
+				r.lookup = lookupIn(nil)
+				require.Equal(t, err, r.checkOwnName(listed[0], listed, err), "while lookups fail")
 			}
 		})
 	}
@@ -59,12 +61,13 @@ func TestOwnNameIsChecked(t *testing.T) {
 
 func TestOwnNameHasSeveralHostsEntries(t *testing.T) {
 	for _, entries := range []string{"127.0.0.1 127.0.1.1", "127.0.0.1 127.0.0.2", "127.0.1.1 192.0.2.1"} {
-		runInBubble(t, entries, func(t *testing.T, f *fixture) {
-			in := f.open(1, func(cfg *Config) {
-				cfg.Engine.Lookup = lookupIn(map[string]string{"own": entries, "other": "192.0.2.2"})
-				cfg.Engine.InterfaceAddrs = func() ([]net.Addr, error) { return nil, nil }
-			})
-			local, err := in.localAddresses([]string{"other:7000", "own:7000"})
+		t.Run(entries, func(t *testing.T) {
+			r := resolver{
+				ctx: t.Context(), timeout: time.Minute,
+				lookup:         lookupIn(map[string]string{"own": entries, "other": "192.0.2.2"}),
+				interfaceAddrs: func() ([]net.Addr, error) { return nil, nil },
+			}
+			local, err := r.localAddresses([]string{"other:7000", "own:7000"})
 			require.NoError(t, err)
 			require.Equal(t, []string{"own:7000"}, local)
 		})
