@@ -39,45 +39,111 @@ func median(offsets []time.Duration) (offset time.Duration, isAgreed bool) {
 
 // clocks is what an instance knows about the time. Instance.mu guards it.
 type clocks struct {
-	agreed   reading       // of the time on which most clocks agree
-	outlier  string        // describes another instance's wrong clock, if this one has compared them
-	compared chan struct{} // closed once this instance has led or heard from a leader
+	env      *proc.Env                   // has this process's clocks
+	nameOf   func(address string) string // for the warnings
+	agreed   reading                     // of the time on which most clocks agree
+	outlier  string                      // describes another instance's wrong clock, if this one has compared them
+	compared chan struct{}               // closed once this instance has led or heard from a leader
 }
 
 func (c *clocks) set(agreed reading, outlier string) {
-	if c.agreed, c.outlier = agreed, outlier; !proc.IsClosed(c.compared) {
+	c.agreed = agreed
+	c.outlier = outlier
+	if !proc.IsClosed(c.compared) {
 		close(c.compared)
 	}
 }
 
-// compareClocksLocked returns the offset of the median clock among this instance and those at the given addresses. It
-// records the agreed time, unless fewer than quorum clocks were read lately.
-func (in *Instance) compareClocksLocked(addresses []string, quorum int) time.Duration {
-	wall, now := in.Clock.Now(), in.LeaseClock()
-	sources, offsets := []string{in.address}, []time.Duration{0}
-	for _, address := range addresses {
-		if c := in.contacts[address]; c != nil && c.clock.unixMilli != 0 && now-c.clock.to < in.silenceLimit() {
-			sources, offsets = append(sources, address), append(offsets, c.clock.offset(wall, now))
-		}
+// A peerClock is a recent reading of another instance's clock.
+type peerClock struct {
+	address string
+	reading
+}
+
+// compare returns the offset of the median among this instance's clock and the other clocks. It records the agreed time,
+// unless there are fewer than quorum clocks.
+func (c *clocks) compare(others []peerClock, quorum int) time.Duration {
+	wall := c.env.Clock.Now()
+	now := c.env.LeaseClock()
+	offsets := []time.Duration{0}
+	for _, other := range others {
+		offsets = append(offsets, other.offset(wall, now))
 	}
-	if last := in.clocks.agreed; last.unixMilli != 0 && len(offsets)%2 == 0 { // it breaks a tie
-		offsets = append(offsets, last.offset(wall, now))
+	if c.agreed.unixMilli != 0 && len(offsets)%2 == 0 { // it breaks a tie
+		offsets = append(offsets, c.agreed.offset(wall, now))
 	}
 	offset, isAgreed := median(offsets)
-	if len(sources) < quorum {
+	if 1+len(others) < quorum {
 		return offset
 	}
-	agreed, outlier, reference := reading{}, "", time.Duration(0)
+
+	var agreed reading
+	var reference time.Duration
 	if isAgreed {
-		agreed, reference = reading{wall.Add(offset).UnixMilli(), now, now}, offset
+		agreed = reading{wall.Add(offset).UnixMilli(), now, now}
+		reference = offset
 	}
-	for i := len(sources) - 1; i > 0; i-- {
-		if lead := offsets[i] - reference; lead.Abs() > timing.ClockTolerance {
-			outlier = in.describeClock(sources[i], lead, isAgreed)
+	outlier := ""
+	for _, other := range others {
+		if lead := other.offset(wall, now) - reference; lead.Abs() > timing.ClockTolerance {
+			outlier = c.describe(other.address, lead, isAgreed)
+			break
 		}
 	}
-	in.clocks.set(agreed, outlier)
+	c.set(agreed, outlier)
 	return offset
+}
+
+// agreedTime returns the time on which most clocks agree in Unix milliseconds, or 0 if there is none.
+func (c *clocks) agreedTime() int64 {
+	if c.agreed.unixMilli == 0 {
+		return 0
+	}
+	return c.env.Clock.Now().Add(-c.lead()).UnixMilli()
+}
+
+// lead implements Instance.ClockLead.
+func (c *clocks) lead() time.Duration {
+	if c.agreed.unixMilli != 0 {
+		if offset := c.agreed.offset(c.env.Clock.Now(), c.env.LeaseClock()); offset.Abs() > timing.ClockTolerance {
+			return -offset
+		}
+	}
+	return 0
+}
+
+// warning names a wrong clock, or returns "".
+func (c *clocks) warning(ownAddress string) string {
+	if lead := c.lead(); lead != 0 {
+		return c.describe(ownAddress, lead, true /* isAgreed */)
+	}
+	return c.outlier
+}
+
+func (c *clocks) describe(address string, lead time.Duration, isAgreed bool) string {
+	direction := "ahead of"
+	if lead < 0 {
+		direction = "behind"
+	}
+	reference := "this instance's"
+	if isAgreed {
+		reference = "most instances'"
+	}
+	return fmt.Sprintf("the clock at %s is %v %s %s: synchronize the clocks", c.nameOf(address), lead.Abs().Round(time.Second), direction, reference)
+}
+
+// compareClocksLocked calls clocks.compare with the clocks at the given addresses that were read lately.
+func (in *Instance) compareClocksLocked(addresses []string, quorum int) time.Duration {
+	now := in.LeaseClock()
+	var others []peerClock
+	for _, address := range addresses {
+		c := in.contacts[address]
+		wasRead := c != nil && c.clock.unixMilli != 0
+		if wasRead && now-c.clock.to < in.silenceLimit() {
+			others = append(others, peerClock{address, c.clock})
+		}
+	}
+	return in.clocks.compare(others, quorum)
 }
 
 // leadClocksLocked compares the clocks of the cluster's instances, if this one leads it.
@@ -105,14 +171,6 @@ func (in *Instance) readClockLocked(r *report.Report, askedAt time.Duration) {
 	}
 }
 
-// agreedTimeLocked returns the time on which most clocks agree in Unix milliseconds, or 0 if there is none.
-func (in *Instance) agreedTimeLocked() int64 {
-	if in.clocks.agreed.unixMilli == 0 {
-		return 0
-	}
-	return in.Clock.Now().Add(-in.clockLeadLocked()).UnixMilli()
-}
-
 // ClocksCompared returns a channel that is closed once ClockLead is known.
 func (in *Instance) ClocksCompared() <-chan struct{} { return in.clocks.compared }
 
@@ -120,33 +178,5 @@ func (in *Instance) ClocksCompared() <-chan struct{} { return in.clocks.compared
 func (in *Instance) ClockLead() time.Duration {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.clockLeadLocked()
-}
-
-func (in *Instance) clockLeadLocked() time.Duration {
-	if agreed := in.clocks.agreed; agreed.unixMilli != 0 {
-		if offset := agreed.offset(in.Clock.Now(), in.LeaseClock()); offset.Abs() > timing.ClockTolerance {
-			return -offset
-		}
-	}
-	return 0
-}
-
-// clockWarningLocked names a wrong clock, or returns "".
-func (in *Instance) clockWarningLocked() string {
-	if lead := in.clockLeadLocked(); lead != 0 {
-		return in.describeClock(in.address, lead, true /* isAgreed */)
-	}
-	return in.clocks.outlier
-}
-
-func (in *Instance) describeClock(address string, lead time.Duration, isAgreed bool) string {
-	direction, reference := "ahead of", "this instance's"
-	if lead < 0 {
-		direction = "behind"
-	}
-	if isAgreed {
-		reference = "most instances'"
-	}
-	return fmt.Sprintf("the clock at %s is %v %s %s: synchronize the clocks", in.nameOf(address), lead.Abs().Round(time.Second), direction, reference)
+	return in.clocks.lead()
 }

@@ -105,7 +105,7 @@ func (in *Instance) reportLocked() *report.Report {
 		List: in.list.Digest, ListSize: len(in.list.Addresses), Answer: in.list.Shared, Quiet: in.following.quiet(in.Uptime()),
 		Obstacle: in.obstacleLocked(), Waiting: in.waiting, WantsRestore: in.wantsRestoreLocked(),
 		Unlisted: in.list.Err != nil || !in.list.Has(in.address), Rival: in.rivalLocked(), Replaced: in.replaced,
-		Clock: in.Clock.Now().UnixMilli(), AgreedTime: in.agreedTimeLocked(),
+		Clock: in.Clock.Now().UnixMilli(), AgreedTime: in.clocks.agreedTime(),
 		Hurried: in.hurried,
 	}
 	if in.resuming != nil {
@@ -117,10 +117,10 @@ func (in *Instance) reportLocked() *report.Report {
 	if r.Replica != nil {
 		r.Sightings[r.Replica.ID] = report.Sighting{Age: r.Uptime - in.movedAt, List: r.List}
 	}
-	if in.learnNamesLocked(r); r.Cluster != nil && (in.following.leader == in.address || !in.hasLeaderLocked()) {
+	if in.names.learn(r, in.following.cluster, in.address); r.Cluster != nil && (in.following.leader == in.address || !in.hasLeaderLocked()) {
 		r.Labels = make(map[uint64]report.Label)
 		for _, m := range r.Cluster.Members {
-			r.Labels[m.ID] = in.names.byReplica[m.ID].Label
+			r.Labels[m.ID] = in.names.ofReplica(m.ID).Label
 		}
 	}
 	return r
@@ -143,7 +143,7 @@ func (in *Instance) observe(m *report.Message) {
 	if before == nil {
 		c.answeringSince = c.heardAt
 	}
-	in.learnNamesLocked(r)
+	in.names.learn(r, in.following.cluster, in.address)
 	if r.Running() {
 		c.runningAt = c.heardAt
 	}

@@ -28,7 +28,7 @@ func (in *Instance) exchangeLoop() {
 		if !in.hasLeaderLocked() || !in.following.ran || in.pause.blocks() {
 			outage = reason
 		}
-		listWarning, rivalWarning, clockWarning := in.listWarningLocked(), in.rivalWarningLocked(), in.clockWarningLocked()
+		listWarning, rivalWarning, clockWarning := in.listWarningLocked(), in.rivalWarningLocked(), in.clocks.warning(in.address)
 		resumeObstacle := in.resumeObstacleLocked()
 		if in.logsOutage { // "nothing can be locked" gives the same reason
 			reason = ""

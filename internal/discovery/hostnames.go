@@ -14,39 +14,46 @@ const maxNamedReplicas = 128
 
 // hostnames holds the names under which operators see the instances. No decision depends on them.
 type hostnames struct {
-	mu        sync.Mutex // acquired last; writers also hold Instance.mu, so either is enough to read
+	mu        sync.Mutex // acquired last; guards the fields below
 	byAddress map[string]report.Label
 	cluster   *report.Cluster // the one that the instance follows, or else has last heard of
 	byReplica map[uint64]namedAddress
 }
+
+func newHostnames() *hostnames { return &hostnames{byAddress: make(map[string]report.Label)} }
 
 type namedAddress struct {
 	report.Label
 	address string
 }
 
-// nameOf names the instance at address in a message. The caller may hold any lock.
-func (in *Instance) nameOf(address string) string {
-	in.names.mu.Lock()
-	defer in.names.mu.Unlock()
-	return in.names.byAddress[address].At(address)
+// at returns the label of the instance at address, or the zero value.
+func (n *hostnames) at(address string) report.Label {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.byAddress[address]
 }
 
-// NameOfReplica is like nameOf for the instance that hosts or has hosted a replica. It returns "" if that is unknown.
-func (in *Instance) NameOfReplica(id uint64) string {
-	in.names.mu.Lock()
-	defer in.names.mu.Unlock()
-	n := in.names.byReplica[id]
-	return n.At(n.address)
+// ofReplica returns the instance that hosts or has hosted a replica, or the zero value.
+func (n *hostnames) ofReplica(id uint64) namedAddress {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.byReplica[id]
 }
 
-// learnNamesLocked takes in the names in a report, which may be the instance's own.
-func (in *Instance) learnNamesLocked(r *report.Report) {
-	n := &in.names
+// lastCluster returns the cluster whose replicas are named, or nil.
+func (n *hostnames) lastCluster() *report.Cluster {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.cluster
+}
+
+// learn takes in the names in a report, which may be the instance's own. followed is the instance's cluster, or nil.
+func (n *hostnames) learn(r *report.Report, followed *report.Cluster, ownAddress string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.byAddress[r.Address] = r.Label.Clean()
-	c := cmp.Or(in.following.cluster, r.Cluster)
+	c := cmp.Or(followed, r.Cluster)
 	if !r.Follows(c) {
 		return
 	}
@@ -63,7 +70,7 @@ func (in *Instance) learnNamesLocked(r *report.Report) {
 			l = cmp.Or(r.Labels[m.ID].Clean(), l)
 		}
 		n.byReplica[m.ID] = namedAddress{l, cmp.Or(m.Address, known.address)}
-		if l != known.Label && m.Address != in.address && m.Address != r.Address { // an old name must not replace that of a successor
+		if l != known.Label && m.Address != ownAddress && m.Address != r.Address { // an old name must not replace that of a successor
 			n.byAddress[m.Address] = l
 		}
 		if len(n.byReplica) > maxNamedReplicas {
@@ -73,16 +80,30 @@ func (in *Instance) learnNamesLocked(r *report.Report) {
 	}
 }
 
+// keepOnly drops the labels of the addresses that are not needed.
+func (n *hostnames) keepOnly(isNeeded func(address string) bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	maps.DeleteFunc(n.byAddress, func(address string, _ report.Label) bool { return !isNeeded(address) })
+}
+
+// nameOf names the instance at address in a message. The caller may hold any lock.
+func (in *Instance) nameOf(address string) string { return in.names.at(address).At(address) }
+
+// NameOfReplica is like nameOf for the instance that hosts or has hosted a replica. It returns "" if that is unknown.
+func (in *Instance) NameOfReplica(id uint64) string {
+	n := in.names.ofReplica(id)
+	return n.At(n.address)
+}
+
 // refreshNamesLocked updates the own label, and drops those that are neither listed, nor in contact, nor a member's.
 func (in *Instance) refreshNamesLocked() {
 	if in.cfg.Client.Keys != nil {
 		keys := in.cfg.Client.Keys()
 		in.label.Key = keys[len(keys)-1]
 	}
-	in.names.mu.Lock()
-	defer in.names.mu.Unlock()
 	members := in.sightings.Addresses()
-	maps.DeleteFunc(in.names.byAddress, func(address string, _ report.Label) bool {
-		return address != in.address && in.contacts[address] == nil && !in.list.Has(address) && !slices.Contains(members, address)
+	in.names.keepOnly(func(address string) bool {
+		return address == in.address || in.contacts[address] != nil || in.list.Has(address) || slices.Contains(members, address)
 	})
 }

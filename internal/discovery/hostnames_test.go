@@ -10,15 +10,14 @@ import (
 )
 
 func TestNamesAreBounded(t *testing.T) {
-	in := new(Instance)
-	in.names.byAddress, in.list = make(map[string]report.Label), listOf(1, 1)
+	in := &Instance{names: newHostnames(), list: listOf(1, 1)}
 	const last = 2 * maxNamedReplicas
 	for id := uint64(2); id <= last; id++ {
-		in.learnNamesLocked(&report.Report{
+		in.names.learn(&report.Report{
 			Address: addr(3), // with no label, as from release 6691710f
 			Cluster: &report.Cluster{Members: []report.Member{{ID: 1, Address: addr(1)}, {ID: id, Address: addr(2)}}},
 			Labels:  map[uint64]report.Label{1: {Host: "a\nb"}, id: {Host: strings.Repeat("x", 1000)}},
-		})
+		}, nil, "")
 	}
 	require.Len(t, in.names.byReplica, maxNamedReplicas)
 	require.Equal(t, `a\nb (`+addr(1)+")", in.NameOfReplica(1))

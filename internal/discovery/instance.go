@@ -49,7 +49,7 @@ type Instance struct {
 	cfg       Config
 	times     timing.Times
 	id        string
-	names     hostnames
+	names     *hostnames
 	resolver  resolver
 	dir       *dir.Directory
 	recorder  recorder
@@ -111,19 +111,29 @@ type Instance struct {
 
 // New checks the directory and, if the address is known, listens. The caller must then call Start or Close.
 func New(cfg Config) (*Instance, error) {
+	hostname, _ := os.Hostname() // without one, the address names the instance
 	in := &Instance{
-		Env: proc.New(cfg.Process), cfg: cfg, id: rand.Text(), contacts: make(map[string]*contact), sightings: make(list.Sightings), promises: make(list.Promises),
-		wake: make(chan struct{}, 1), replan: make(chan struct{}, 1), joined: make(chan struct{}),
+		Env:       proc.New(cfg.Process),
+		cfg:       cfg,
+		id:        rand.Text(),
+		label:     report.Label{Host: cmp.Or(cfg.Engine.Host, hostname)},
+		names:     newHostnames(),
+		contacts:  make(map[string]*contact),
+		sightings: make(list.Sightings),
+		promises:  make(list.Promises),
+		wake:      make(chan struct{}, 1),
+		replan:    make(chan struct{}, 1),
+		joined:    make(chan struct{}),
 	}
 	in.times = timing.Derive(in.Env)
 	in.list = list.New(in.times.AnswerAge)
-	in.clocks.compared = make(chan struct{})
-	hostname, _ := os.Hostname() // without one, the address names the instance
-	in.label.Host, in.names.byAddress = cmp.Or(cfg.Engine.Host, hostname), make(map[string]report.Label)
+	in.clocks = clocks{env: in.Env, nameOf: in.nameOf, compared: make(chan struct{})}
+	in.rollout = rollout{times: &in.times, list: in.list, groups: cfg.Engine.Groups}
+	in.hostBackoff = backoff.Exponential{Min: in.times.MinHostBackoff, Max: in.times.MaxHostBackoff}
 	in.tableTimeout.MaxFactor = 4 // a page has other reads to make
 	in.cfg.Engine.Schedule = &in.schedule
 	in.setUpResolver()
-	in.hostBackoff = backoff.Exponential{Min: in.times.MinHostBackoff, Max: in.times.MaxHostBackoff}
+
 	err := in.readBackup()
 	if err == nil {
 		in.dir, err = dir.Open(cfg.Engine.Dir)

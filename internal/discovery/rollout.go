@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
@@ -28,14 +30,101 @@ const (
 	outcomeMismatch // the process there is configured differently, and may have a quorum
 )
 
-// rollout is what an instance learns between its first failed probe and the first that finds it ready. Its times are
-// uptimes.
+// rollout is what an instance learns between its first failed probe and the first that finds it ready. Instance.mu guards
+// it, and its times are uptimes.
 type rollout struct {
+	times  *timing.Times
+	list   *list.List
+	groups int // Options.Groups
+
 	outcomes  map[string]outcome // the latest, by listed address; nil outside that period
 	turn      int                // counts the rounds
 	passAt    time.Duration      // the end of the wait; 0 until the list names this instance
 	holdUntil time.Duration      // the end of the wait since the last sign of a quorum or a mismatch
-	stalled   bool               // see message
+	stalled   bool               // see report.Message
+}
+
+func (ro *rollout) start() { ro.outcomes = make(map[string]outcome) }
+
+func (ro *rollout) stop() { *ro = rollout{times: ro.times, list: ro.list, groups: ro.groups} }
+
+func (ro *rollout) isActive() bool { return ro.outcomes != nil }
+
+// nextTargets returns the addresses that are new, and one other in turn, so that a long wait causes little traffic.
+func (ro *rollout) nextTargets(ownAddress string, now time.Duration) (targets []string) {
+	ro.passAt = cmp.Or(ro.passAt, now+ro.times.RolloutWait)
+	maps.DeleteFunc(ro.outcomes, func(address string, _ outcome) bool { return !ro.list.Has(address) })
+	ro.turn++
+
+	listed := ro.list.Addresses
+	own, _ := slices.BinarySearch(listed, ownAddress) // so that the instances try different addresses
+	for i := 0; i < len(listed) && len(targets) <= maxFirstTries; i++ {
+		address := listed[(own+ro.turn+i)%len(listed)]
+		if i == 0 || ro.outcomes[address] == outcomeUnknown {
+			targets = append(targets, address)
+		}
+	}
+	return targets
+}
+
+// silentAddresses returns the silent addresses, if nothing else has blocked a founding for long enough.
+func (ro *rollout) silentAddresses(ownAddress string, now time.Duration) (silent []string) {
+	if ro.passAt == 0 || now < max(ro.passAt, ro.holdUntil) {
+		return nil
+	}
+	for _, address := range ro.list.Addresses {
+		switch o := ro.outcomes[address]; {
+		case address == ownAddress:
+		case o == outcomeMismatch:
+			return nil
+		case o == outcomeUnknown && !ro.stalled: // once the probe passes, the rollout itself adds addresses
+			return nil
+		case o == outcomeSilent:
+			silent = append(silent, address)
+		}
+	}
+	return silent
+}
+
+// noteMessage takes in a request or response from address.
+func (ro *rollout) noteMessage(address string, m *report.Message, now time.Duration) {
+	r := m.Report
+	hasOtherAddress := r != nil && r.Address != "" && r.Address != address
+	switch {
+	case r == nil || r.Groups != ro.groups || hasOtherAddress:
+		ro.noteOutcome(address, outcomeMismatch, now)
+		return
+	case r.Address == "" || r.Unlisted: // the rollout may be correcting its list
+		ro.noteOutcome(address, outcomeSilent, now)
+	default:
+		ro.noteOutcome(address, outcomeAnswers, now)
+	}
+
+	wait := ro.times.RolloutWait
+	lostQuorumLongAgo := r.Cluster != nil && r.Quiet >= wait
+	hadQuorum := r.Cluster != nil && r.Uptime-r.Quiet > ro.times.Notice // Quiet also begins anew at each start of a crash loop
+	switch {
+	case r.HasQuorum():
+		ro.holdUntil = now + wait
+	case m.Stalled || lostQuorumLongAgo: // the sender has waited already
+		if ro.needsOutcome(address) {
+			ro.passAt = now
+		}
+	case hadQuorum:
+		ro.holdUntil = max(ro.holdUntil, now-r.Quiet+wait)
+	}
+}
+
+func (ro *rollout) needsOutcome(address string) bool { return ro.isActive() && ro.list.Has(address) }
+
+func (ro *rollout) noteOutcome(address string, o outcome, now time.Duration) {
+	if !ro.needsOutcome(address) {
+		return
+	}
+	if o == outcomeMismatch || ro.outcomes[address] == outcomeMismatch { // that process may only be restarting
+		ro.holdUntil = now + ro.times.RolloutWait
+	}
+	ro.outcomes[address] = o
 }
 
 // ProbeRollout takes in whether a probe has found the instance ready. It says why the probe should pass although the
@@ -45,9 +134,9 @@ func (in *Instance) ProbeRollout(isReady bool) string {
 	defer in.mu.Unlock()
 	switch {
 	case isReady:
-		in.rollout = rollout{}
-	case in.rollout.outcomes == nil && !proc.IsClosed(in.joined) && !in.cfg.Engine.Join:
-		in.rollout.outcomes = make(map[string]outcome)
+		in.rollout.stop()
+	case !in.rollout.isActive() && !proc.IsClosed(in.joined) && !in.cfg.Engine.Join:
+		in.rollout.start()
 		in.Go(in.rolloutLoop)
 	}
 	silent := in.checkRolloutLocked()
@@ -64,52 +153,28 @@ func (in *Instance) ProbeRollout(isReady bool) string {
 // rolloutLoop tries the listed addresses until a probe finds the instance ready. It cannot leave that to the founder,
 // which may be silent or of an earlier release.
 func (in *Instance) rolloutLoop() {
-	for isWaiting := true; isWaiting && in.Sleep(in.times.Unit); {
+	for isActive := true; isActive && in.Sleep(in.times.Unit); {
 		in.mu.Lock()
-		if isWaiting = in.rollout.outcomes != nil; isWaiting && !in.hasLeaderLocked() && in.listProblemLocked() == "" {
-			in.tryListedLocked()
+		isActive = in.rollout.isActive()
+		if isActive && !in.hasLeaderLocked() && in.listProblemLocked() == "" {
+			for _, address := range in.rollout.nextTargets(in.address, in.Uptime()) {
+				in.startExchangeLocked(address)
+			}
 		}
 		in.checkRolloutLocked()
 		in.mu.Unlock()
 	}
 }
 
-// tryListedLocked tries the addresses that are new, and one other in turn, so that a long wait causes little traffic.
-func (in *Instance) tryListedLocked() {
-	ro, listed := &in.rollout, in.list.Addresses
-	ro.passAt = cmp.Or(ro.passAt, in.Uptime()+in.times.RolloutWait)
-	maps.DeleteFunc(ro.outcomes, func(address string, _ outcome) bool { return !in.list.Has(address) })
-	own, _ := slices.BinarySearch(listed, in.address) // so that the instances try different addresses
-	ro.turn++
-	for i, tries := 0, 0; i < len(listed) && tries <= maxFirstTries; i++ {
-		if address := listed[(own+ro.turn+i)%len(listed)]; i == 0 || ro.outcomes[address] == outcomeUnknown {
-			in.startExchangeLocked(address)
-			tries++
-		}
-	}
-}
-
 // checkRolloutLocked updates rollout.stalled. It returns the silent addresses if the probe should pass.
 func (in *Instance) checkRolloutLocked() (silent []string) {
-	ro, f, now := &in.rollout, &in.following, in.Uptime()
-	wasStalled := ro.stalled
-	ro.stalled = false
-	switch {
-	case ro.passAt == 0, now < max(ro.passAt, ro.holdUntil), f.cluster != nil && f.quiet(now) < in.times.RolloutWait:
-		return nil
-	case in.leaving, in.hostErr != nil, in.listProblemLocked() != "":
-		return nil
+	now := in.Uptime()
+	mayHaveQuorum := in.following.cluster != nil && in.following.quiet(now) < in.times.RolloutWait
+	hasOwnProblem := in.leaving || in.hostErr != nil || in.listProblemLocked() != ""
+	if !mayHaveQuorum && !hasOwnProblem {
+		silent = in.rollout.silentAddresses(in.address, now)
 	}
-	for _, address := range in.list.Addresses {
-		switch o := ro.outcomes[address]; {
-		case address == in.address:
-		case o == outcomeMismatch, o == outcomeUnknown && !wasStalled: // the rollout itself adds addresses
-			return nil
-		case o == outcomeSilent:
-			silent = append(silent, address)
-		}
-	}
-	ro.stalled = len(silent) > 0
+	in.rollout.stalled = len(silent) > 0
 	return silent
 }
 
@@ -117,7 +182,7 @@ func (in *Instance) checkRolloutLocked() (silent []string) {
 // probe waits for the outcome.
 func (in *Instance) noteDialError(ctx context.Context, address string, err error) {
 	in.mu.Lock()
-	isNeeded := in.needsOutcomeLocked(address)
+	isNeeded := in.rollout.needsOutcome(address)
 	in.mu.Unlock()
 	t := in.transport.Load()
 	if !isNeeded || t == nil {
@@ -130,49 +195,15 @@ func (in *Instance) noteDialError(ctx context.Context, address string, err error
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if isSilent {
-		in.noteOutcomeLocked(address, outcomeSilent)
+		in.rollout.noteOutcome(address, outcomeSilent, in.Uptime())
 	} else {
-		in.noteOutcomeLocked(address, outcomeMismatch)
+		in.rollout.noteOutcome(address, outcomeMismatch, in.Uptime())
 	}
 }
 
-// noteMessage takes in a request or response from address.
+// noteMessage passes a request or response from address to the probe.
 func (in *Instance) noteMessage(address string, m *report.Message) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	ro, r, now := &in.rollout, m.Report, in.Uptime()
-	switch {
-	case r == nil || r.Groups != in.cfg.Engine.Groups || r.Address != "" && r.Address != address:
-		in.noteOutcomeLocked(address, outcomeMismatch)
-		return
-	case r.Address == "" || r.Unlisted: // the rollout may be correcting its list
-		in.noteOutcomeLocked(address, outcomeSilent)
-	default:
-		in.noteOutcomeLocked(address, outcomeAnswers)
-	}
-	switch {
-	case r.HasQuorum():
-		ro.holdUntil = now + in.times.RolloutWait
-	case m.Stalled || r.Cluster != nil && r.Quiet >= in.times.RolloutWait:
-		if ro.outcomes != nil && in.list.Has(address) { // the sender has waited already
-			ro.passAt = now
-		}
-	case r.Cluster != nil && r.Uptime-r.Quiet > in.times.Notice: // Quiet also begins anew at each start of a crash loop
-		ro.holdUntil = max(ro.holdUntil, now-r.Quiet+in.times.RolloutWait)
-	}
-}
-
-func (in *Instance) needsOutcomeLocked(address string) bool {
-	return in.rollout.outcomes != nil && in.list.Has(address)
-}
-
-func (in *Instance) noteOutcomeLocked(address string, o outcome) {
-	ro := &in.rollout
-	if !in.needsOutcomeLocked(address) {
-		return
-	}
-	if o == outcomeMismatch || ro.outcomes[address] == outcomeMismatch { // that process may only be restarting
-		ro.holdUntil = in.Uptime() + in.times.RolloutWait
-	}
-	ro.outcomes[address] = o
+	in.rollout.noteMessage(address, m, in.Uptime())
 }

@@ -55,7 +55,7 @@ func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) hea
 		g.Grants, g.Queued = in.observed.grants[i], in.observed.queued[i]
 		s.Groups[i] = g
 	}
-	for _, warning := range []string{in.listWarningLocked(), in.rivalWarningLocked(), in.clockWarningLocked(), in.tlsWarningLocked()} {
+	for _, warning := range []string{in.listWarningLocked(), in.rivalWarningLocked(), in.clocks.warning(in.address), in.tlsWarningLocked()} {
 		if warning != "" {
 			s.Warnings = append(s.Warnings, warning)
 		}
@@ -149,7 +149,7 @@ func (in *Instance) tlsWarningLocked() string {
 		err := in.exchangeErrorLocked(address)
 		// The proxy of a dead instance closes the connection too, but does not respond to the plaintext of noteDialError.
 		// Only an instance that tracks a rollout sends that plaintext. With Join, a guess would hide the step that ends an outage.
-		mayGuess := !in.needsOutcomeLocked(address) && !in.cfg.Engine.Join
+		mayGuess := !in.rollout.needsOutcome(address) && !in.cfg.Engine.Join
 		mayBeInstance := mayGuess || in.rollout.outcomes[address] == outcomeMismatch
 		switch differs := peer.IsTLSMismatch(err) || t.RefusedForTLS(address); {
 		case differs && in.cfg.Engine.Certificates != nil:

@@ -19,17 +19,21 @@ type Table struct {
 // Table returns the instances as the leader knows them, since only that hears from all. If no leader answers before ctx
 // ends, it returns what this instance knows.
 func (in *Instance) Table(ctx context.Context) Table {
-	t := Table{Rows: in.leaderRows(ctx), Names: make(map[uint64]string)}
-	if t.Rows == nil {
-		t.Rows = in.knownRows()
+	rows := in.leaderRows(ctx)
+	if rows == nil {
+		rows = in.knownRows()
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	n := &in.names
+	return in.names.table(rows, namedAddress{in.label, in.address})
+}
+
+// table takes in the labels of the rows, and gives each instance a name that no other has.
+func (n *hostnames) table(rows []report.Row, self namedAddress) Table {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	sharers := make(map[string]int)
-	for _, r := range t.Rows {
+	for _, r := range rows {
 		n.byAddress[r.Address] = cmp.Or(r.Clean(), n.byAddress[r.Address]) // a new leader has never heard the dead
 		sharers[n.byAddress[r.Address].Host]++
 	}
@@ -39,15 +43,16 @@ func (in *Instance) Table(ctx context.Context) Table {
 		}
 		return peer.Printable(cmp.Or(host, address))
 	}
+	t := Table{Rows: rows, Names: make(map[uint64]string), Self: name(self.Clean().Host, self.address)}
 	for id, r := range n.byReplica {
 		t.Names[id] = name(r.Host, r.address)
 	}
 	for i, r := range t.Rows {
-		if t.Rows[i].Name = name(n.byAddress[r.Address].Host, r.Address); r.Client != 0 {
+		t.Rows[i].Name = name(n.byAddress[r.Address].Host, r.Address)
+		if r.Client != 0 {
 			t.Names[r.Client] = t.Rows[i].Name
 		}
 	}
-	t.Self = name(in.label.Clean().Host, in.address)
 	slices.SortFunc(t.Rows, func(a, b report.Row) int { return cmp.Compare(a.Name, b.Name) })
 	return t
 }
@@ -84,7 +89,7 @@ func (in *Instance) knownRows() (rows []report.Row) {
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	c, all := cmp.Or(in.following.cluster, in.names.cluster, new(report.Cluster)), map[string]report.Member{in.address: {}}
+	c, all := cmp.Or(in.following.cluster, in.names.lastCluster(), new(report.Cluster)), map[string]report.Member{in.address: {}}
 	for _, address := range in.list.Addresses {
 		all[address] = report.Member{}
 	}
@@ -94,7 +99,7 @@ func (in *Instance) knownRows() (rows []report.Row) {
 	delete(all, "")
 	for address, m := range all {
 		r := in.reportFromLocked(address)
-		l := in.names.byAddress[address]
+		l := in.names.at(address)
 		row := report.Row{Label: l, Address: address, Client: clients[l.Key], Answers: r != nil}
 		if r == nil || r.Resuming || r.Hosts(c, m.ID) { // otherwise it has restarted without its replica
 			row.Replica, row.Voting = m.ID, m.Voting
