@@ -1,7 +1,7 @@
 package discovery
 
 import (
-	"cmp"
+	"context"
 	"fmt"
 	"net"
 	"net/netip"
@@ -126,12 +126,30 @@ func (in *Instance) setAddress(address string) {
 	in.watchOwnIP(address)
 }
 
-// accepts reports whether a listener at listen gets the connections to address, which is one of this machine's.
-func accepts(listen, address string) bool {
-	host, port, _ := net.SplitHostPort(hostport.Canonical(listen)) // both were validated
-	listedHost, listedPort, _ := net.SplitHostPort(address)
-	ip, err := netip.ParseAddr(host)
-	_, listedErr := netip.ParseAddr(listedHost)
-	hasName := cmp.Or(err, listedErr) != nil // or Listen has no host
-	return port == listedPort && (hasName || ip.IsUnspecified() || host == listedHost)
+// setUpResolver makes this instance and its replicas look up each name with the trailing dot that the list gave it.
+func (in *Instance) setUpResolver() {
+	e := &in.cfg.Engine
+	asListed := func(lookup lookupFunc) lookupFunc {
+		return func(ctx context.Context, host string) ([]netip.Addr, error) {
+			return lookup(ctx, in.hostAsListed(host))
+		}
+	}
+	in.resolver = resolver{ctx: in.Ctx, timeout: in.times.Stuck, listen: e.Listen, interfaceAddrs: e.InterfaceAddrs}
+	if e.InterfaceAddrs == nil {
+		in.resolver.interfaceAddrs = net.InterfaceAddrs
+	}
+	if network := e.Network().OrDefault(); network.Lookup != nil {
+		if e.Dial == nil {
+			in.resolver.lookupInstances = asListed(hostport.LookupInstances)
+		}
+		e.Dial = network.Dial
+		e.Lookup = asListed(network.Lookup)
+	}
+	in.resolver.lookup = e.Lookup
+}
+
+func (in *Instance) hostAsListed(host string) string {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.list.HostAsListed(host)
 }

@@ -1,7 +1,6 @@
 package discovery
 
 import (
-	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -76,28 +75,6 @@ func (in *Instance) replaceUnlistedAddress(address string, listed []string) erro
 	}
 	isSameFamily := func(other string) bool { return list.IPOf(other).Is4() == list.IPOf(address).Is4() }
 	return in.moveAfterHandover(address, slices.DeleteFunc(alternatives, isSameFamily))
-}
-
-// alternativesTo returns the listed IP addresses of this machine that could take the place of address.
-func (r *resolver) alternativesTo(address string, listed []string) []string {
-	own, err := netip.ParseAddrPort(address)
-	if err != nil {
-		return nil
-	}
-	var candidates []string
-	for _, candidate := range listed {
-		other, err := netip.ParseAddrPort(candidate)
-		if err != nil || other == own || other.Port() != own.Port() {
-			continue
-		}
-		// Every instance would find itself at a loopback address, and bootstrap a cluster of its own.
-		leavesNetwork := list.IsLoopback(candidate) && !list.IsLoopback(address)
-		if !leavesNetwork && accepts(cmp.Or(r.listen, candidate), candidate) {
-			candidates = append(candidates, candidate)
-		}
-	}
-	local, _ := r.localAddresses(candidates) // the next answer brings another attempt
-	return local
 }
 
 // moveNow takes one of the addresses, if there is any. That stops the hosted replica, which nobody can reach anyway.

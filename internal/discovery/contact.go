@@ -268,3 +268,11 @@ func (in *Instance) serve(s *peer.Stream) {
 		}
 	}
 }
+
+// uptimeOfLocked returns the present uptime of the instance that sent r, its latest report.
+func (in *Instance) uptimeOfLocked(r *report.Report) time.Duration {
+	if c := in.contacts[r.Address]; c != nil {
+		return r.Uptime + in.Uptime() - c.heardAt
+	}
+	return r.Uptime
+}

@@ -3,9 +3,6 @@ package discovery
 import (
 	"log/slog"
 	"time"
-
-	"github.com/quorumlock/quorumlock/internal/discovery/timing"
-	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
 // exchangeLoop exchanges reports until the instance stops, and founds a cluster when that is due.
@@ -52,39 +49,4 @@ func (in *Instance) exchangeIntervalLocked() time.Duration {
 		return in.schedule.Until(in.times.Unit)
 	}
 	return in.times.Round
-}
-
-// A waitLog logs what an instance waits for. It skips short waits, and repeats itself at growing intervals.
-type waitLog struct {
-	level       slog.Level    // of its first record
-	since, next time.Duration // uptimes; since is 0 while the instance does not wait
-	repeat      backoff.Exponential
-}
-
-func (l *waitLog) update(in *Instance, message, reason string) {
-	if reason == "" {
-		l.reset()
-	} else if level, isDue := l.advance(in); isDue {
-		in.Log.Log(in.Ctx, level, message, "health", reason)
-	}
-}
-
-// reset ends the wait.
-func (l *waitLog) reset() { l.since = 0 }
-
-// advance begins or continues the wait. It reports whether a record is due, and at which level.
-func (l *waitLog) advance(in *Instance) (level slog.Level, isDue bool) {
-	now := in.Uptime()
-	if l.since == 0 {
-		l.since, l.next = now, now+in.times.Unreachable
-		l.repeat = backoff.Exponential{Min: in.times.MinLogRepeat, Max: timing.MaxLogRepeat}
-	}
-	if now < l.next {
-		return l.level, false
-	}
-	l.next = now + l.repeat.Next()
-	if now-l.since > l.repeat.Min { // longer than a founding takes
-		return slog.LevelWarn, true
-	}
-	return l.level, true
 }

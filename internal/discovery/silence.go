@@ -2,9 +2,13 @@ package discovery
 
 import (
 	"errors"
+	"fmt"
+	"net"
 	"slices"
+	"syscall"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
@@ -84,4 +88,13 @@ func describeExchangeError(err error) string {
 		return "it accepts the connection and closes it, like the proxy of a stopped instance, or an old release without TLS"
 	}
 	return err.Error()
+}
+
+// listenHint returns advice to append to err, the failure of a dial, or "".
+func listenHint(address string, err error) string {
+	if list.IPOf(address).IsValid() || !errors.Is(err, syscall.ECONNREFUSED) {
+		return ""
+	}
+	_, port, _ := net.SplitHostPort(address)
+	return fmt.Sprintf(". If that instance runs, its own machine may resolve its name to a loopback address such as 127.0.1.1: set its Listen to %q", ":"+port)
 }

@@ -3,13 +3,11 @@ package discovery
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
@@ -27,43 +25,6 @@ type resolver struct {
 	lookup          lookupFunc // nil on a network without names
 	lookupInstances lookupFunc // doubts the hosts file; nil on a simulated network
 	interfaceAddrs  func() ([]net.Addr, error)
-}
-
-// setUpResolver makes this instance and its replicas look up each name with the trailing dot that the list gave it.
-func (in *Instance) setUpResolver() {
-	e := &in.cfg.Engine
-	asListed := func(lookup lookupFunc) lookupFunc {
-		return func(ctx context.Context, host string) ([]netip.Addr, error) {
-			return lookup(ctx, in.hostAsListed(host))
-		}
-	}
-	in.resolver = resolver{ctx: in.Ctx, timeout: in.times.Stuck, listen: e.Listen, interfaceAddrs: e.InterfaceAddrs}
-	if e.InterfaceAddrs == nil {
-		in.resolver.interfaceAddrs = net.InterfaceAddrs
-	}
-	if network := e.Network().OrDefault(); network.Lookup != nil {
-		if e.Dial == nil {
-			in.resolver.lookupInstances = asListed(hostport.LookupInstances)
-		}
-		e.Dial = network.Dial
-		e.Lookup = asListed(network.Lookup)
-	}
-	in.resolver.lookup = e.Lookup
-}
-
-func (in *Instance) hostAsListed(host string) string {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	return in.list.HostAsListed(host)
-}
-
-// listenHint returns advice to append to err, the failure of a dial, or "".
-func listenHint(address string, err error) string {
-	if list.IPOf(address).IsValid() || !errors.Is(err, syscall.ECONNREFUSED) {
-		return ""
-	}
-	_, port, _ := net.SplitHostPort(address)
-	return fmt.Sprintf(". If that instance runs, its own machine may resolve its name to a loopback address such as 127.0.1.1: set its Listen to %q", ":"+port)
 }
 
 // checkOwnName returns an error if the other instances cannot reach this one alone at address, which has a host name.
@@ -172,4 +133,36 @@ func (r *resolver) resolve(lookup lookupFunc, address string) []netip.Addr {
 	defer cancel()
 	ips, _ := lookup(ctx, host)
 	return ips
+}
+
+// alternativesTo returns the listed IP addresses of this machine that could take the place of address.
+func (r *resolver) alternativesTo(address string, listed []string) []string {
+	own, err := netip.ParseAddrPort(address)
+	if err != nil {
+		return nil
+	}
+	var candidates []string
+	for _, candidate := range listed {
+		other, err := netip.ParseAddrPort(candidate)
+		if err != nil || other == own || other.Port() != own.Port() {
+			continue
+		}
+		// Every instance would find itself at a loopback address, and bootstrap a cluster of its own.
+		leavesNetwork := list.IsLoopback(candidate) && !list.IsLoopback(address)
+		if !leavesNetwork && accepts(cmp.Or(r.listen, candidate), candidate) {
+			candidates = append(candidates, candidate)
+		}
+	}
+	local, _ := r.localAddresses(candidates) // the next answer brings another attempt
+	return local
+}
+
+// accepts reports whether a listener at listen gets the connections to address, which is one of this machine's.
+func accepts(listen, address string) bool {
+	host, port, _ := net.SplitHostPort(hostport.Canonical(listen)) // both were validated
+	listedHost, listedPort, _ := net.SplitHostPort(address)
+	ip, err := netip.ParseAddr(host)
+	_, listedErr := netip.ParseAddr(listedHost)
+	hasName := cmp.Or(err, listedErr) != nil // or Listen has no host
+	return port == listedPort && (hasName || ip.IsUnspecified() || host == listedHost)
 }

@@ -1,0 +1,125 @@
+package discovery
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/plan"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// situation collects what the leader knows of the members and of the other instances. It returns false if the instance
+// has abandoned the cluster.
+func (l *leadership) situation(memberships []raft.Membership, health []locktype.ReplicaHealth) (plan.Situation, bool) {
+	in := l.in
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	c, s := in.following.cluster, plan.Situation{Self: l.hosted.id}
+	if !c.Is(l.hosted.cluster) {
+		return s, false
+	}
+	leavingSince, promotedAt := make(map[uint64]time.Duration), make(map[uint64]time.Duration)
+	for _, m := range c.Members {
+		info := l.describeLocked(m, health)
+		info.Ended = info.Ended || slices.ContainsFunc(memberships, func(group raft.Membership) bool { return group.Removed[m.ID] })
+		if info.Leaving {
+			leavingSince[m.ID] = cmp.Or(l.leavingSince[m.ID], in.Uptime())
+			info.Overdue = info.Overdue || in.Uptime()-leavingSince[m.ID] > in.times.Patience
+		}
+		if !m.Voting && (l.promotedAt[m.ID] != 0 || slices.ContainsFunc(memberships, func(group raft.Membership) bool { return group.IsVoter(m.ID) })) {
+			promotedAt[m.ID] = cmp.Or(l.promotedAt[m.ID], in.Uptime())
+			info.Silent = info.Silent || in.Uptime()-promotedAt[m.ID] > 2*in.silenceLimit() // it would block all later promotions
+		}
+		s.Members = append(s.Members, info)
+	}
+	l.leavingSince, l.promotedAt, s.HighestID = leavingSince, promotedAt, c.Members[len(c.Members)-1].ID
+	for id := range memberships[0].Removed {
+		s.HighestID = max(s.HighestID, id)
+	}
+	level, own := in.observed.level(), in.reportLocked()
+	isFollowable := mayFollow(own, in.list, true /* listsUs */) // by an instance with the same list
+	listsDiffer := false
+	for _, address := range in.list.Addresses {
+		switch r, contact := in.reportFromLocked(address), in.contacts[address]; {
+		case slices.ContainsFunc(c.Members, func(m report.Member) bool { return m.Address == address }):
+		case r == nil:
+			s.Unasked = s.Unasked || contact == nil || contact.err == nil
+		case r.Available && r.Level >= level && r.Groups == in.cfg.Engine.Groups && (r.Follows(c) || r.Cluster == nil && r.List == own.List && isFollowable):
+			s.Candidates = append(s.Candidates, in.describeInstanceLocked(address))
+		case r.Available && r.Cluster == nil && r.List != own.List: // it adopts a single member only from the same list
+			listsDiffer = true
+		case r.Follows(c) && r.Replica != nil && !r.Leaving: // its removed replica is stopping, which a stalled disk can prevent
+			// A new leader may never have heard that it ran.
+			s.Unasked = s.Unasked || contact != nil && in.Uptime()-max(contact.runningAt, l.since) < 2*in.silenceLimit()
+		}
+	}
+	// New instances report only to the leader, so a follower does not notice that its list is behind.
+	s.StaleList = in.list.Err == nil && (in.list.MayBeBehind || in.list.AskedAt < l.since || listsDiffer || in.hasUnlistedCandidateLocked())
+	if s.Classify(); !s.IsUnsettled() {
+		l.settledAt = in.Uptime()
+	}
+	s.RecentVoters = in.following.recentVoters(in.Uptime())
+	s.Overdue = in.Uptime()-l.settledAt > in.times.Patience
+	return s, true
+}
+
+// hasUnlistedCandidateLocked reports whether an available instance lists this one, but no answer has named it yet. Behind
+// a cache, even an answer that was requested after its report can lack it.
+func (in *Instance) hasUnlistedCandidateLocked() bool {
+	return in.findReportLocked(func(r *report.Report) bool {
+		isUnlisted := in.contacts[r.Address].listsUs && !in.list.WasNamed(r.Address)
+		return isUnlisted && r.Available && (r.Cluster == nil || r.Follows(in.following.cluster))
+	}) != nil
+}
+
+// describeInstanceLocked describes the instance at address by its latest report, however old that is.
+func (in *Instance) describeInstanceLocked(address string) plan.InstanceInfo {
+	info, r := plan.InstanceInfo{Address: address}, in.reportFromLocked(address)
+	if c := in.contacts[address]; c != nil && c.report != nil {
+		r, info.ReportAge = c.report, in.Uptime()-c.heardAt
+	}
+	if r != nil {
+		info.Zone, info.Machine, info.Age, info.NeedsVote = r.Zone, r.Machine, max(r.Age, r.Uptime), r.NeedsVote()
+		info.Crashes = r.Crashes
+	}
+	return info
+}
+
+// describeLocked assesses a member from its instance's report and, for a voter, from its Raft messages. A new leader
+// may not have heard from a healthy member yet, so silence counts only from the start of the leadership.
+func (l *leadership) describeLocked(m report.Member, health []locktype.ReplicaHealth) plan.InstanceInfo {
+	in := l.in
+	info := in.describeInstanceLocked(m.Address)
+	info.ID, info.Voting, info.CaughtUp = m.ID, m.Voting, m.Voting
+	r := in.reportFromLocked(m.Address)
+	isHosted := r != nil && r.Hosts(in.following.cluster, m.ID)
+	hasLost := r != nil && !isHosted && !r.Resuming
+	if isHosted {
+		info.Leaving = r.Leaving
+		info.Overdue = r.Leaving && r.Hurried
+		info.CaughtUp, info.Retiring, info.Drained = info.CaughtUp || r.Running(), r.Replica.Retiring, r.Replica.Drained
+	}
+	silence := in.Uptime() - l.since
+	switch i := slices.IndexFunc(health, func(h locktype.ReplicaHealth) bool { return h.ID == m.ID }); {
+	case m.ID == l.hosted.id:
+		return info
+	case i < 0: // a non-voter
+		if c := in.contacts[m.Address]; c != nil && c.heardAt >= l.since { // an earlier report may predate the invitation
+			silence, info.Ended = in.Uptime()-c.heardAt, hasLost
+			if isHosted && r.Replica.Ready { // its instance may answer while its disk is stalled
+				silence = in.Uptime() - max(c.runningAt, l.since)
+			}
+		}
+	default:
+		if last := health[i].LastContact; !last.IsZero() {
+			silence = min(silence, in.Clock.Since(last))
+		}
+		info.Suspect = silence >= in.ElectionTimeout || !isHosted
+		info.Ended = silence >= in.ElectionTimeout && (hasLost || r == nil && !in.list.Has(m.Address))
+	}
+	info.Silent = silence >= in.silenceLimit()
+	return info
+}
