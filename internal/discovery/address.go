@@ -63,7 +63,9 @@ func (in *Instance) serveAt(listener net.Listener) {
 // findAddress chooses this instance's address from an answer of Discover, or checks the one that it has.
 func (in *Instance) findAddress(listed []string) {
 	in.mu.Lock()
-	address, last, isChecked := in.address, in.addressErr, in.isSteadyLocked() || slices.Equal(listed, in.checkedList)
+	address := in.address
+	last := in.addressErr
+	isChecked := in.isSteadyLocked() || slices.Equal(listed, in.checkedList)
 	isListed := slices.Contains(listed, address)
 	hasLostIP := in.hasLostIP
 	in.moving = in.moving && !isListed
@@ -79,7 +81,8 @@ func (in *Instance) findAddress(listed []string) {
 	case !isListed && in.cfg.Engine.Address == "":
 		err = in.replaceUnlistedAddress(address, listed)
 	case !list.IPOf(address).IsValid() && (last != nil || !isChecked):
-		err, in.checkedList = in.resolver.checkOwnName(address, listed, last), listed
+		err = in.resolver.checkOwnName(address, listed, last)
+		in.checkedList = listed
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -91,9 +94,12 @@ func (in *Instance) findAddress(listed []string) {
 func (in *Instance) takeAddress(candidates []string) error {
 	local, err := in.resolver.localAddresses(candidates)
 	for _, candidate := range local {
-		if listen := in.cfg.Engine.Listen; listen == "" {
+		switch listen := in.cfg.Engine.Listen; {
+		case listen == "":
 			err = in.listenAsListed(candidate)
-		} else if err = nil; !accepts(listen, candidate) {
+		case accepts(listen, candidate):
+			err = nil
+		default:
 			err = fmt.Errorf("this machine is listed as %s, but Listen is %q: set Address to where the other instances dial this one", list.Abbreviate(local), listen)
 		}
 		if err == nil {

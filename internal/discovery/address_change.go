@@ -16,7 +16,9 @@ import (
 // will do.
 func (in *Instance) watchOwnIP(address string) {
 	var ip netip.Addr
-	switch e, isName := &in.cfg.Engine, !list.IPOf(address).IsValid(); {
+	e := &in.cfg.Engine
+	isName := !list.IPOf(address).IsValid()
+	switch {
 	case isName && e.Listen == e.Address: // the instance has bound the name
 		ip = list.IPOf(in.listener.Addr().String())
 	case e.Address == "":

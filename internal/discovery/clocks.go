@@ -28,7 +28,8 @@ func (r reading) offset(wall time.Time, now time.Duration) time.Duration {
 // median returns the median of offsets, or the later of the two middle ones, so that a founding rather skips a
 // run than repeats it. isAgreed reports whether at least two offsets, and most, agree with it.
 func median(offsets []time.Duration) (offset time.Duration, isAgreed bool) {
-	offset, agreeing := slices.Sorted(slices.Values(offsets))[len(offsets)/2], 0
+	offset = slices.Sorted(slices.Values(offsets))[len(offsets)/2]
+	agreeing := 0
 	for _, other := range offsets {
 		if (other - offset).Abs() <= timing.ClockTolerance {
 			agreeing++

@@ -172,9 +172,11 @@ func (in *Instance) call(ctx context.Context, address string, request report.Mes
 // of the response. It returns the stream unless it fails. It needs no timeout, since a stream closes when its other end
 // falls silent.
 func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream, request report.Message) (response report.Message, _ *peer.Stream, err error) {
-	startedAt, isNew := in.Uptime(), s == nil
+	startedAt := in.Uptime()
+	isNew := s == nil
 	if isNew {
-		if s, err = in.dial(ctx, address); err != nil && ctx.Err() == nil {
+		s, err = in.dial(ctx, address)
+		if err != nil && ctx.Err() == nil {
 			in.noteDialError(ctx, address, err)
 		}
 	}
@@ -210,7 +212,9 @@ func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	c := in.contactLocked(address)
-	c.err, c.failedAt, c.calledAt = err, in.Uptime(), in.Uptime()
+	c.err = err
+	c.failedAt = in.Uptime()
+	c.calledAt = in.Uptime()
 	if isNew {
 		c.triedAt = startedAt
 	}
@@ -221,9 +225,12 @@ func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream
 func (in *Instance) withReport(m report.Message, address string) report.Message {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	m.Report, m.ListsYou, m.Stalled = in.reportLocked(), in.list.Has(address), in.rollout.stalled
+	m.Report = in.reportLocked()
+	m.ListsYou = in.list.Has(address)
+	m.Stalled = in.rollout.stalled
 	if c := in.contacts[address]; c != nil && c.report != nil {
-		m.ListsYourCluster, m.Promise = mostMembers(c.report.Cluster, in.list.Has), in.promiseLocked(c)
+		m.ListsYourCluster = mostMembers(c.report.Cluster, in.list.Has)
+		m.Promise = in.promiseLocked(c)
 	}
 	return m
 }

@@ -18,7 +18,9 @@ func (in *Instance) logJoining(address string) {
 // logVoterChanges logs each voter that was added or removed. Only the leader does so, which gives the logs of all
 // instances together one line for each change.
 func (l *leadership) logVoterChanges(before, after *report.Cluster) {
-	in, oldVoters, newVoters := l.in, before.Voters(), after.Voters()
+	in := l.in
+	oldVoters := before.Voters()
+	newVoters := after.Voters()
 	for _, m := range before.Members {
 		if _, stays := newVoters[m.ID]; !m.Voting || stays {
 			continue
@@ -98,7 +100,8 @@ func (l *waitLog) reset() { l.since = 0 }
 func (l *waitLog) advance(in *Instance) (level slog.Level, isDue bool) {
 	now := in.Uptime()
 	if l.since == 0 {
-		l.since, l.next = now, now+in.times.Unreachable
+		l.since = now
+		l.next = now + in.times.Unreachable
 		l.repeat = backoff.Exponential{Min: in.times.MinLogRepeat, Max: timing.MaxLogRepeat}
 	}
 	if now < l.next {

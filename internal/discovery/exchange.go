@@ -23,7 +23,8 @@ func (in *Instance) isSteadyLocked() bool {
 // targetsLocked returns the addresses with which to exchange reports in this round. The table in
 // docs/design/discovery.md gives the rule. Only a founder talks to everybody, so the traffic is linear in their number.
 func (in *Instance) targetsLocked() (targets []string) {
-	f, listed := &in.following, in.list.Addresses
+	f := &in.following
+	listed := in.list.Addresses
 	if in.address == "" || f.cluster == nil && !in.list.Has(in.address) {
 		return nil
 	}
@@ -117,7 +118,8 @@ func (in *Instance) reportLocked() *report.Report {
 	if r.Replica != nil {
 		r.Sightings[r.Replica.ID] = report.Sighting{Age: r.Uptime - in.movedAt, List: r.List}
 	}
-	if in.names.learn(r, in.following.cluster, in.address); r.Cluster != nil && (in.following.leader == in.address || !in.hasLeaderLocked()) {
+	in.names.learn(r, in.following.cluster, in.address)
+	if r.Cluster != nil && (in.following.leader == in.address || !in.hasLeaderLocked()) {
 		r.Labels = make(map[uint64]report.Label)
 		for _, m := range r.Cluster.Members {
 			r.Labels[m.ID] = in.names.ofReplica(m.ID).Label
@@ -139,7 +141,10 @@ func (in *Instance) observe(m *report.Message) {
 	if c.report != nil && c.report.Instance == r.Instance && c.report.Seq > r.Seq {
 		return // it was overtaken on another stream
 	}
-	c.report, c.listsUs, c.heardAt, c.err = r, m.ListsYou, in.Uptime(), nil
+	c.report = r
+	c.listsUs = m.ListsYou
+	c.heardAt = in.Uptime()
+	c.err = nil
 	if before == nil {
 		c.answeringSince = c.heardAt
 	}
@@ -158,7 +163,9 @@ func (in *Instance) observe(m *report.Message) {
 		proc.Signal(in.replan)
 	}
 	in.yieldLocked(r)
-	if in.exchangePromisesLocked(c, m); !in.awaitsProofLocked(r) {
+	in.exchangePromisesLocked(c, m)
+	awaitsProof := in.awaitsProofLocked(r)
+	if !awaitsProof {
 		in.learnLocked(r, m.ListsYou)
 	}
 }

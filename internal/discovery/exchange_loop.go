@@ -8,7 +8,8 @@ import (
 // exchangeLoop exchanges reports until the instance stops, and founds a cluster when that is due.
 func (in *Instance) exchangeLoop() {
 	var waiting, resuming, listProblem waitLog
-	rival, clock := waitLog{level: slog.LevelWarn}, waitLog{level: slog.LevelWarn}
+	rival := waitLog{level: slog.LevelWarn}
+	clock := waitLog{level: slog.LevelWarn}
 	var alone aloneLog
 	for interval := in.times.Round; in.sleepAtLeast(in.times.MinPause, interval, in.wake); {
 		in.mu.Lock()
@@ -21,11 +22,14 @@ func (in *Instance) exchangeLoop() {
 		in.leadClocksLocked()
 		in.maybeFoundLocked()
 		interval = in.exchangeIntervalLocked()
-		reason, outage := in.waitReasonLocked(), ""
+		reason := in.waitReasonLocked()
+		outage := ""
 		if !in.hasLeaderLocked() || !in.following.ran || in.pause.blocks() {
 			outage = reason
 		}
-		listWarning, rivalWarning, clockWarning := in.listWarningLocked(), in.rivalWarningLocked(), in.clocks.warning(in.address)
+		listWarning := in.listWarningLocked()
+		rivalWarning := in.rivalWarningLocked()
+		clockWarning := in.clocks.warning(in.address)
 		resumeObstacle := in.resumeObstacleLocked()
 		if in.logsOutage { // "nothing can be locked" gives the same reason
 			reason = ""

@@ -74,8 +74,11 @@ func (in *Instance) hasLeaderLocked() bool {
 // the sender's list names this instance.
 func (in *Instance) learnLocked(r *report.Report, listsUs bool) {
 	f := &in.following
-	if !r.Follows(f.cluster) && !in.maybeAdoptLocked(r, listsUs) {
-		return
+	if !r.Follows(f.cluster) {
+		hasAdopted := in.maybeAdoptLocked(r, listsUs)
+		if !hasAdopted {
+			return
+		}
 	}
 	if r.Address != in.address {
 		f.shared = true
@@ -100,8 +103,10 @@ func (in *Instance) learnLocked(r *report.Report, listsUs bool) {
 		if !f.adopted {
 			f.foundings++
 		}
-		f.ran, in.carryover = true, backup.Carryover{}
-		in.replaced, in.predecessor = cmp.Or(in.predecessor, in.replaced), ""
+		f.ran = true
+		in.carryover = backup.Carryover{}
+		in.replaced = cmp.Or(in.predecessor, in.replaced)
+		in.predecessor = ""
 		in.sightings.ForgetBefore(f.cluster)
 		in.Go(in.dir.RemoveUnusedReplica)
 		in.signalLocked()
@@ -111,10 +116,13 @@ func (in *Instance) learnLocked(r *report.Report, listsUs bool) {
 
 // learnRoleLocked takes in what a report from the instance's cluster says about the votes.
 func (in *Instance) learnRoleLocked(r *report.Report, listsUs bool) {
-	f, h, announced := &in.following, in.hosted, new(report.Roles)
+	f := &in.following
+	h := in.hosted
+	announced := new(report.Roles)
 	isFromLeader := r.Address == f.leader && r.HasQuorum()
 	if isFromLeader && (r.Replica.Roles != nil || r.Address != in.address && r.NeedsVote()) { // such a leader knows no newcomers
-		if announced = cmp.Or(r.Replica.Roles, announced); h != nil {
+		announced = cmp.Or(r.Replica.Roles, announced)
+		if h != nil {
 			h.setNewcomersLocked(announced.Newcomers)
 		}
 	}
@@ -198,7 +206,9 @@ func (in *Instance) abandonLocked() {
 		in.cfg.Client.OnClusterAbandoned()
 	}
 	*f = following{quorumAt: f.quorumAt, since: in.Uptime(), foundings: f.foundings}
-	in.founding, in.waiting, in.observed.summary = false, "", nil
+	in.founding = false
+	in.waiting = ""
+	in.observed.summary = nil
 	in.giveUpResumingLocked(cmp.Or(in.resumeObstacleLocked(), "the instances have agreed on a new cluster"))
 	in.revision++
 	in.signalLocked()
@@ -224,7 +234,8 @@ func (in *Instance) setClusterLocked(c *report.Cluster) {
 
 // membersChangedLocked acts on new members, from the leader or from the log of the hosted replica. Either may be ahead.
 func (in *Instance) membersChangedLocked() {
-	c, members := in.following.cluster, make(map[uint64]string)
+	c := in.following.cluster
+	members := make(map[uint64]string)
 	if c == nil {
 		return
 	}

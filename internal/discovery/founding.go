@@ -68,7 +68,9 @@ func (in *Instance) isFounderLocked() bool {
 
 // obstacleLocked says why this instance would not agree to a new cluster, or "" if it would.
 func (in *Instance) obstacleLocked() string {
-	l, f, settle := in.list, &in.following, in.times.Settle
+	l := in.list
+	f := &in.following
+	settle := in.times.Settle
 	switch {
 	case in.leaving:
 		return "it is shutting down"
@@ -98,7 +100,8 @@ func (in *Instance) omissionLocked(members list.Sightings) string {
 
 // maybeFoundLocked starts to found a cluster if that falls to this instance and nothing forbids it.
 func (in *Instance) maybeFoundLocked() {
-	if in.waiting = ""; in.hasLeaderLocked() || in.founding || !in.isFounderLocked() {
+	in.waiting = ""
+	if in.hasLeaderLocked() || in.founding || !in.isFounderLocked() {
 		return
 	}
 	own := in.reportLocked()
@@ -161,7 +164,8 @@ func (in *Instance) found(ctx context.Context, c *report.Cluster, others []*repo
 	for i, r := range others {
 		all.Go(func() error {
 			response, err := in.call(proposing, r.Address, report.Message{Proposal: &report.Proposal{Cluster: c, Instance: r.Instance, Revision: r.Revision, Grace: in.cfg.Grace}})
-			if carryovers[1+i] = response.Carryover; err == nil && response.Carryover == nil {
+			carryovers[1+i] = response.Carryover
+			if err == nil && response.Carryover == nil {
 				err = errors.New("it has not accepted")
 			}
 			if err != nil {
@@ -176,7 +180,8 @@ func (in *Instance) found(ctx context.Context, c *report.Cluster, others []*repo
 	if ctx.Err() != nil || !in.founding {
 		return
 	}
-	if in.stopFoundingLocked(); err != nil || in.leaving {
+	in.stopFoundingLocked()
+	if err != nil || in.leaving {
 		in.Log.Info("not all instances have agreed to the new cluster: trying again", "err", err)
 		return
 	}

@@ -94,7 +94,8 @@ func (in *Instance) acceptInvitation(inv *report.Invitation, from *report.Report
 	}
 	in.hostLocked(inv.Replica, in.dir.UseEmpty, func(cfg *ReplicaConfig) {
 		cfg.Engine.Join = true
-		cfg.Engine.DiskID, cfg.Engine.Contacts = inv.DiskID, map[uint64]string{from.Replica.ID: from.Address}
+		cfg.Engine.DiskID = inv.DiskID
+		cfg.Engine.Contacts = map[uint64]string{from.Replica.ID: from.Address}
 	})
 	return nil
 }
@@ -111,7 +112,10 @@ func (in *Instance) hostLocked(id uint64, useDir dir.UseFunc, configure func(*Re
 	cfg.GuardLink = func(s link.Stream) link.Stream { return guardedLink{s, mayServe} }
 	e := &cfg.Engine
 	e.Cluster += "/" + c.ID // replicas of different foundings reject each other
-	e.ReplicaID, e.Address, e.Restore, e.RememberedIDs = id, in.address, "", members.RememberedIDs
+	e.ReplicaID = id
+	e.Address = in.address
+	e.Restore = ""
+	e.RememberedIDs = members.RememberedIDs
 	e.NetListen = func(string) (net.Listener, error) { return in.transport.Load().Share(), nil }
 	e.Logger = in.NamingLogger(&h.muted)
 	configure(&cfg)
@@ -134,7 +138,8 @@ func (in *Instance) host(h *hosted, useDir dir.UseFunc, cfg ReplicaConfig) {
 		in.Log.Debug("hosting a replica", "replica", h.id)
 		manifest := dir.ManifestVersion(path)
 		in.mu.Lock()
-		h.replica, h.manifest = r, manifest
+		h.replica = r
+		h.manifest = manifest
 		h.reopening = nil
 		in.signalLocked()
 		in.mu.Unlock()
@@ -158,7 +163,8 @@ func (in *Instance) host(h *hosted, useDir dir.UseFunc, cfg ReplicaConfig) {
 		in.Log.Debug("no longer hosting a replica", "replica", h.id)
 	} else {
 		in.Log.Warn("the hosted replica has failed", "replica", h.id, "err", err)
-		in.hostErr, in.hostAfter = err, in.Uptime()+in.hostBackoff.Next()
+		in.hostErr = err
+		in.hostAfter = in.Uptime() + in.hostBackoff.Next()
 	}
 	h.stop(err)
 	if in.hosted == h {
@@ -190,7 +196,8 @@ func (in *Instance) watch(h *hosted, r Replica) error {
 			led = nil
 		} else if led == nil || state.Ready && led.LowestToken().IsZero() || in.Uptime()-summaryAt >= in.times.AlmostUnit/2 {
 			status, _ := r.Status()
-			led, summaryAt = report.Summarize(status), in.Uptime()
+			led = report.Summarize(status)
+			summaryAt = in.Uptime()
 		}
 		in.updateState(h, state, led)
 		interval := in.times.ReplicaPoll
@@ -199,7 +206,8 @@ func (in *Instance) watch(h *hosted, r Replica) error {
 		} else if state.Quorum {
 			interval = in.schedule.Until(max(interval, steadyFor))
 		}
-		if in.Sleep(interval, h.ctx.Done(), r.Stopped(), changed); h.ctx.Err() != nil {
+		in.Sleep(interval, h.ctx.Done(), r.Stopped(), changed)
+		if h.ctx.Err() != nil {
 			return context.Cause(h.ctx)
 		}
 		if in.Uptime()-checkedAt >= in.times.AlmostUnit {
@@ -226,7 +234,9 @@ func (in *Instance) updateState(h *hosted, state report.RaftState, led *report.S
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	before := h.state.RaftState
-	h.state.RaftState, h.state.Summary, h.stateAt = state, led, in.Uptime()
+	h.state.RaftState = state
+	h.state.Summary = led
+	h.stateAt = in.Uptime()
 	if led == nil {
 		h.state.Roles = nil
 	}
@@ -282,6 +292,7 @@ func (in *Instance) drainOnRequest(ctx context.Context, h *hosted, r Replica) {
 	h.stopLinks()
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	h.state.Drained, h.drainErr = true, err
+	h.state.Drained = true
+	h.drainErr = err
 	in.signalLocked()
 }

@@ -207,8 +207,9 @@ func (in *Instance) Close() error {
 	in.Mu.Unlock()
 	in.closeTransport() // first, since the replica may be blocked on its disk
 	return in.Finish(func() error {
-		in.closeTransport()                                // the instance may have found its address meanwhile
-		if isResuming := in.recorder.close(); isResuming { // a program that fails at its start may defer Close
+		in.closeTransport() // the instance may have found its address meanwhile
+		isResuming := in.recorder.close()
+		if isResuming { // a program that fails at its start may defer Close
 			in.dir.Release()
 			return nil
 		}

@@ -29,7 +29,8 @@ func judge(reports []*report.Report, stuck time.Duration) string {
 		if r.Replica == nil || r.Quiet >= stuck {
 			continue
 		}
-		answering, voters := 0, r.Replica.Voters
+		answering := 0
+		voters := r.Replica.Voters
 		if len(voters) == 0 { // the replica is starting
 			voters = r.Cluster.Voters()
 		}

@@ -34,7 +34,8 @@ func (in *Instance) planLoop() {
 	var l *leadership
 	for interval := in.times.Unit; in.Sleep(interval, in.replan); {
 		in.mu.Lock()
-		h, state := in.hosted, in.replicaStateLocked()
+		h := in.hosted
+		state := in.replicaStateLocked()
 		switch {
 		case state == nil || !state.Ready || !state.Quorum || state.Leader != state.ID:
 			l = nil
@@ -42,7 +43,8 @@ func (in *Instance) planLoop() {
 			l = &leadership{in: in, hosted: h, replica: h.replica, since: in.Uptime(), settledAt: in.Uptime()}
 		}
 		in.mu.Unlock()
-		if interval = in.times.Unit; l != nil {
+		interval = in.times.Unit
+		if l != nil {
 			interval = l.round()
 		}
 		if interval == in.times.Unit { // nothing is in progress
@@ -54,7 +56,8 @@ func (in *Instance) planLoop() {
 // round reads and announces the members, takes one step if any is due, and returns the time until the next round.
 func (l *leadership) round() time.Duration {
 	in := l.in
-	attempt, start := l.timeout.Begin(in.times.Patience), in.Uptime()
+	attempt := l.timeout.Begin(in.times.Patience)
+	start := in.Uptime()
 	ctx, cancel := in.Clock.WithTimeout(l.hosted.ctx, attempt.TimeLimit+in.Scheduling.Slack(raft.GoroutineWakeupsPerHandshake))
 	defer cancel()
 	memberships, err := l.announceMembers(ctx)
@@ -68,7 +71,8 @@ func (l *leadership) round() time.Duration {
 	l.announceRoles(s.Roles())
 	for _, step := range s.Steps() {
 		err = l.take(ctx, step)
-		if attempt.End(in.Uptime()-start, err == nil); err == nil {
+		attempt.End(in.Uptime()-start, err == nil)
+		if err == nil {
 			l.failing.reset()
 			l.replica.Roster().ForgetRemoved(memberships)
 			return in.times.MinPause
@@ -177,7 +181,8 @@ func (l *leadership) invite(ctx context.Context, address string) error {
 	inv := new(report.Invitation)
 	_, _ = rand.Read(inv.DiskID[:]) // it never fails
 	var err error
-	if inv.Replica, err = l.replica.Roster().AddUnderNewID(ctx, address, inv.DiskID); err != nil {
+	inv.Replica, err = l.replica.Roster().AddUnderNewID(ctx, address, inv.DiskID)
+	if err != nil {
 		return err
 	}
 	if _, err := l.announceMembers(ctx); err != nil {

@@ -80,9 +80,12 @@ func (d *linkDialer) dial(ctx context.Context) (link.Stream, error) {
 	for {
 		changed := in.Changed.Wait()
 		in.mu.Lock()
-		f, request, target := in.following, report.LinkRequest{Address: in.address}, ""
+		f := in.following
+		request := report.LinkRequest{Address: in.address}
+		target := ""
 		if voters := f.cluster.Voters(); f.ran && len(voters) > 0 {
-			request.Cluster, target = f.cluster.ID, d.nextLocked(slices.Collect(maps.Values(voters)))
+			request.Cluster = f.cluster.ID
+			target = d.nextLocked(slices.Collect(maps.Values(voters)))
 			d.refreshLocked() // after the choice, since a voter that was just asked counts as silent
 		}
 		reason := in.waitReasonLocked()
@@ -101,7 +104,8 @@ func (d *linkDialer) dial(ctx context.Context) (link.Stream, error) {
 // DialHosted opens a link to the hosted replica.
 func (in *Instance) DialHosted(ctx context.Context) (link.Stream, error) {
 	in.mu.Lock()
-	f, address := in.following, in.address
+	f := in.following
+	address := in.address
 	in.mu.Unlock()
 	if f.cluster == nil {
 		return nil, errAbandoned
@@ -144,7 +148,8 @@ func (l boundLink) Close() {
 func (in *Instance) serveLink(request *report.LinkRequest, s link.Stream) {
 	defer s.Close()
 	in.mu.Lock()
-	h, r := in.hosted, Replica(nil)
+	h := in.hosted
+	var r Replica
 	if h != nil && h.cluster.ID == request.Cluster && h.links.Err() == nil && in.MayServe() {
 		r = h.replica
 	}

@@ -17,21 +17,24 @@ import (
 // listLoop calls Discover until the instance stops: every two seconds or, while instances wait for it, twice a second.
 func (in *Instance) listLoop() {
 	var timeout raft.Timeout
-	for hasAnswered, isSteady := false, false; ; {
+	var hasAnswered, isSteady bool
+	for {
 		askedAt := in.Uptime()
 		addresses, err := in.discover(&timeout)
 		if err == nil {
+			hasAnswered = true
 			addresses = in.latestAnswer(addresses, askedAt)
 			in.findAddress(addresses)
 		}
 		in.recordAnswer(addresses, err, askedAt)
 		in.askForLaterAnswer()
-		if hasAnswered = hasAnswered || err == nil; !hasAnswered && errors.Is(err, errs.ErrOptions) {
+		if !hasAnswered && errors.Is(err, errs.ErrOptions) {
 			in.Log.Error("this instance has failed", "err", err)
 			in.cfg.OnFailure(err)
 			return
 		}
-		for polls, due := 1, false; !due; polls++ {
+
+		for range timing.SteadyListPolls {
 			wait := in.times.ListPoll
 			if isSteady { // otherwise the list might need another answer to settle
 				wait = in.schedule.Until(wait)
@@ -41,8 +44,11 @@ func (in *Instance) listLoop() {
 			}
 			in.mu.Lock()
 			isSteady = in.isSteadyLocked()
-			due = !isSteady || in.list.MayBeBehind || polls == 4
+			isDue := !isSteady || in.list.MayBeBehind
 			in.mu.Unlock()
+			if isDue {
+				break
+			}
 		}
 	}
 }
@@ -50,7 +56,8 @@ func (in *Instance) listLoop() {
 func (in *Instance) recordAnswer(addresses []string, err error, askedAt time.Duration) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.list.Record(addresses, err, askedAt, in.times.Settle) {
+	hasChanged := in.list.Record(addresses, err, askedAt, in.times.Settle)
+	if hasChanged {
 		in.revision++
 		in.signalLocked()
 	}
@@ -70,7 +77,8 @@ func (in *Instance) recordAnswer(addresses []string, err error, askedAt time.Dur
 // discover calls Discover once. The call runs in a goroutine that Close does not wait for, since it is the program's
 // code. If it outlasts its context, the list counts as failing until it returns.
 func (in *Instance) discover(timeout *raft.Timeout) ([]string, error) {
-	attempt, start := timeout.Begin(in.times.FirstLookup), in.Uptime()
+	attempt := timeout.Begin(in.times.FirstLookup)
+	start := in.Uptime()
 	ctx, cancel := in.Clock.WithTimeout(in.Ctx, attempt.TimeLimit)
 	defer cancel()
 	var answer []string
@@ -91,7 +99,8 @@ func (in *Instance) discover(timeout *raft.Timeout) ([]string, error) {
 			return nil, in.Err()
 		}
 	}
-	if attempt.End(in.Uptime()-start, err == nil); err != nil {
+	attempt.End(in.Uptime()-start, err == nil)
+	if err != nil {
 		return nil, fmt.Errorf("discovery has failed: %w", err)
 	}
 	in.mu.Lock()

@@ -33,10 +33,13 @@ func (o *observed) record(c *report.Cluster, r *report.ReplicaState, now time.Du
 			o.queued[i] += g.Queued - min(before.Groups[i].Queued, g.Queued)
 		}
 		if g.Token >= o.token {
-			o.token, o.tokenOf, o.tokenAt = g.Token, c, now
+			o.token = g.Token
+			o.tokenOf = c
+			o.tokenAt = now
 		}
 	}
-	o.summary, o.source = s, r.ID
+	o.summary = s
+	o.source = r.ID
 }
 
 // level returns the cluster's feature level, or 0 if it is unknown.

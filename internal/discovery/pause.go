@@ -35,14 +35,20 @@ func (in *Instance) MayServe() bool { return int64(in.LeaseClock()) < in.pause.s
 // checkPauseLocked lets the hosted replica serve for a little less than the shortest grace period, unless the process
 // was paused for that long and has not ruled out a successor yet.
 func (in *Instance) checkPauseLocked() {
-	p, now, limit := &in.pause, in.LeaseClock(), in.times.MaxPause
+	p := &in.pause
+	now := in.LeaseClock()
+	limit := in.times.MaxPause
 	if now-p.checkedAt >= limit {
-		p.resumedAt, in.absentAt, in.list.MayBeBehind = in.Uptime(), in.Uptime(), true
+		p.resumedAt = in.Uptime()
+		in.absentAt = in.Uptime()
+		in.list.MayBeBehind = true
 	}
 	if p.isolated && in.list.Err == nil { // a list that has only failed must not block it once it reaches its members
 		p.resumedAt = in.Uptime()
 	}
-	if p.checkedAt, p.isolated = now, in.isIsolatedLocked(); p.isolated {
+	p.checkedAt = now
+	p.isolated = in.isIsolatedLocked()
+	if p.isolated {
 		p.servesUntil.Store(0)
 	} else if p.resumedAt == 0 || in.hosted == nil || in.hasNoSuccessorLocked(p.resumedAt) {
 		p.resumedAt = 0
@@ -51,14 +57,16 @@ func (in *Instance) checkPauseLocked() {
 }
 
 func (in *Instance) hasOnlyVoteLocked() bool {
-	h, c := in.hosted, in.following.cluster
+	h := in.hosted
+	c := in.following.cluster
 	return h != nil && h.cluster.Is(c) && in.numVoters.Load() == 1 && c.Voters()[h.id] == in.address
 }
 
 // isIsolatedLocked reports whether this instance has the only vote, reaches no other, and may have been dropped from the
 // list. It keeps its quorum then, while the others may found a cluster.
 func (in *Instance) isIsolatedLocked() bool {
-	l, f := in.list, &in.following
+	l := in.list
+	f := &in.following
 	if in.cfg.Engine.Join || !in.hasOnlyVoteLocked() {
 		return false
 	}
@@ -78,7 +86,8 @@ func (in *Instance) isIsolatedLocked() bool {
 func (in *Instance) hasNoSuccessorLocked(since time.Duration) bool {
 	isRead := in.list.AskedAt >= since || in.cfg.Engine.Join && in.list.Err != nil // with Join, only an operator starts a successor
 	return isRead && !slices.ContainsFunc(in.list.Addresses, func(address string) bool {
-		c, r := in.contacts[address], in.reportFromLocked(address)
+		c := in.contacts[address]
+		r := in.reportFromLocked(address)
 		return address != in.address && (c == nil || c.triedAt < since || r != nil && in.showsRivalLocked(r) && isListed(r, in.list))
 	})
 }

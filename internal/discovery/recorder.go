@@ -78,7 +78,8 @@ func (in *Instance) loadRecord(address string) {
 func (in *Instance) recordLoop() {
 	var failure waitLog
 	for {
-		changed, problem := in.Changed.Wait(), ""
+		changed := in.Changed.Wait()
+		problem := ""
 		if err := in.writeRecord(); err != nil {
 			problem = err.Error()
 		}
@@ -138,7 +139,8 @@ func (in *Instance) replicaRecordLocked() *dir.ReplicaRecord {
 	if in.resuming != nil { // its time must stay, since a founding may have taken place since
 		return in.resuming.ReplicaRecord
 	}
-	h, f := in.hosted, &in.following
+	h := in.hosted
+	f := &in.following
 	if h == nil || h.ctx.Err() != nil || !f.ran || !in.MayServe() {
 		return nil
 	}

@@ -60,7 +60,8 @@ func (in *Instance) awaitsProofLocked(r *report.Report) bool {
 	if r.Replaced == p.Cluster.ID || r.Follows(p.Cluster) && r.Cluster.Version > p.Cluster.Version && !r.Cluster.HasMember(p.ID) {
 		in.giveUpResumingLocked("it was removed, or its cluster replaced")
 	}
-	if in.maybeResumeLocked(); in.resuming == nil || !r.Follows(p.Cluster) || !r.HasQuorum() {
+	in.maybeResumeLocked()
+	if in.resuming == nil || !r.Follows(p.Cluster) || !r.HasQuorum() {
 		return false
 	}
 	if p.adoptAfter == 0 {
@@ -84,7 +85,8 @@ func (in *Instance) maybeResumeLocked() {
 	in.Log.Info("resuming the replica of the former process", "replica", p.ID, "gap", in.gap(p.ReplicaRecord).Round(time.Millisecond))
 	in.resuming = nil
 	in.followLocked(p.Cluster)
-	in.following.ran, in.carryover = true, backup.Carryover{}
+	in.following.ran = true
+	in.carryover = backup.Carryover{}
 	in.hostLocked(p.ID, in.reopen(p.ReplicaRecord), func(cfg *ReplicaConfig) { // without Members and Join, an empty directory is an error
 		cfg.Engine.Join = false
 	})
@@ -177,18 +179,21 @@ func (in *Instance) isGapShortLocked(p *resumption) bool {
 		if address == in.address {
 			return false
 		}
-		r, c := in.reportFromLocked(address), in.contacts[address]
+		r := in.reportFromLocked(address)
+		c := in.contacts[address]
 		return r == nil || c.promise == nil || !c.promise.ListIsComplete || r.List != l.Digest || r.Cluster != nil && !r.Follows(p.Cluster)
 	})
 }
 
 // exchangePromisesLocked records the promise in m, and makes one if its sender is resuming.
 func (in *Instance) exchangePromisesLocked(c *contact, m *report.Message) {
-	if c.promise = nil; m.Promise != nil && m.Promise.Instance == in.id {
+	c.promise = nil
+	if m.Promise != nil && m.Promise.Instance == in.id {
 		c.promise = m.Promise
 	}
 	if r := m.Report; r.Resuming && c.promisedTo != r.Instance {
-		c.promisedTo, in.promises[r.Address] = r.Instance, in.Uptime()
+		c.promisedTo = r.Instance
+		in.promises[r.Address] = in.Uptime()
 		in.revision++
 	}
 }

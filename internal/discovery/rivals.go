@@ -45,7 +45,8 @@ func mayFollow(r *report.Report, l *list.List, listsUs bool) bool {
 
 // mayMergeLocked reports whether the cluster in r and this instance's list each other.
 func (in *Instance) mayMergeLocked(r *report.Report) bool {
-	c, isSingle := in.contacts[r.Address], len(in.following.cluster.Members) == 1
+	c := in.contacts[r.Address]
+	isSingle := len(in.following.cluster.Members) == 1
 	return c.listsUs && c.listsOurCluster && isListed(r, in.list) && (!isSingle || mayFollow(r, in.list, c.listsUs))
 }
 

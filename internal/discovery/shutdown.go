@@ -62,7 +62,8 @@ func (in *Instance) handOverVote(ctx context.Context) error {
 	for start := in.Uptime(); h != nil; {
 		in.mu.Lock()
 		f := &in.following
-		drainErr, isPointless := h.drainErr, h.isLast || !f.ran || in.Uptime()-f.quorumAt > in.silenceLimit()
+		drainErr := h.drainErr
+		isPointless := h.isLast || !f.ran || in.Uptime()-f.quorumAt > in.silenceLimit()
 		in.mu.Unlock()
 		switch {
 		case proc.IsClosed(h.done), h.ctx.Err() != nil:

@@ -17,11 +17,13 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 	in := l.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	c, s := in.following.cluster, plan.Situation{Self: l.hosted.id}
+	c := in.following.cluster
+	s := plan.Situation{Self: l.hosted.id}
 	if !c.Is(l.hosted.cluster) {
 		return s, false
 	}
-	leavingSince, promotedAt := make(map[uint64]time.Duration), make(map[uint64]time.Duration)
+	leavingSince := make(map[uint64]time.Duration)
+	promotedAt := make(map[uint64]time.Duration)
 	for _, m := range c.Members {
 		info := l.describeLocked(m, health)
 		info.Ended = info.Ended || slices.ContainsFunc(memberships, func(group raft.Membership) bool { return group.Removed[m.ID] })
@@ -35,15 +37,20 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 		}
 		s.Members = append(s.Members, info)
 	}
-	l.leavingSince, l.promotedAt, s.HighestID = leavingSince, promotedAt, c.Members[len(c.Members)-1].ID
+	l.leavingSince = leavingSince
+	l.promotedAt = promotedAt
+	s.HighestID = c.Members[len(c.Members)-1].ID
 	for id := range memberships[0].Removed {
 		s.HighestID = max(s.HighestID, id)
 	}
-	level, own := in.observed.level(), in.reportLocked()
+	level := in.observed.level()
+	own := in.reportLocked()
 	isFollowable := mayFollow(own, in.list, true /* listsUs */) // by an instance with the same list
 	listsDiffer := false
 	for _, address := range in.list.Addresses {
-		switch r, contact := in.reportFromLocked(address), in.contacts[address]; {
+		r := in.reportFromLocked(address)
+		contact := in.contacts[address]
+		switch {
 		case slices.ContainsFunc(c.Members, func(m report.Member) bool { return m.Address == address }):
 		case r == nil:
 			s.Unasked = s.Unasked || contact == nil || contact.err == nil
@@ -58,7 +65,8 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 	}
 	// New instances report only to the leader, so a follower does not notice that its list is behind.
 	s.StaleList = in.list.Err == nil && (in.list.MayBeBehind || in.list.AskedAt < l.since || listsDiffer || in.hasUnlistedCandidateLocked())
-	if s.Classify(); !s.IsUnsettled() {
+	s.Classify()
+	if !s.IsUnsettled() {
 		l.settledAt = in.Uptime()
 	}
 	s.RecentVoters = in.following.recentVoters(in.Uptime())
@@ -77,12 +85,17 @@ func (in *Instance) hasUnlistedCandidateLocked() bool {
 
 // describeInstanceLocked describes the instance at address by its latest report, however old that is.
 func (in *Instance) describeInstanceLocked(address string) plan.InstanceInfo {
-	info, r := plan.InstanceInfo{Address: address}, in.reportFromLocked(address)
+	info := plan.InstanceInfo{Address: address}
+	r := in.reportFromLocked(address)
 	if c := in.contacts[address]; c != nil && c.report != nil {
-		r, info.ReportAge = c.report, in.Uptime()-c.heardAt
+		r = c.report
+		info.ReportAge = in.Uptime() - c.heardAt
 	}
 	if r != nil {
-		info.Zone, info.Machine, info.Age, info.NeedsVote = r.Zone, r.Machine, max(r.Age, r.Uptime), r.NeedsVote()
+		info.Zone = r.Zone
+		info.Machine = r.Machine
+		info.Age = max(r.Age, r.Uptime)
+		info.NeedsVote = r.NeedsVote()
 		info.Crashes = r.Crashes
 	}
 	return info
@@ -93,14 +106,18 @@ func (in *Instance) describeInstanceLocked(address string) plan.InstanceInfo {
 func (l *leadership) describeLocked(m report.Member, health []locktype.ReplicaHealth) plan.InstanceInfo {
 	in := l.in
 	info := in.describeInstanceLocked(m.Address)
-	info.ID, info.Voting, info.CaughtUp = m.ID, m.Voting, m.Voting
+	info.ID = m.ID
+	info.Voting = m.Voting
+	info.CaughtUp = m.Voting
 	r := in.reportFromLocked(m.Address)
 	isHosted := r != nil && r.Hosts(in.following.cluster, m.ID)
 	hasLost := r != nil && !isHosted && !r.Resuming
 	if isHosted {
 		info.Leaving = r.Leaving
 		info.Overdue = r.Leaving && r.Hurried
-		info.CaughtUp, info.Retiring, info.Drained = info.CaughtUp || r.Running(), r.Replica.Retiring, r.Replica.Drained
+		info.CaughtUp = info.CaughtUp || r.Running()
+		info.Retiring = r.Replica.Retiring
+		info.Drained = r.Replica.Drained
 	}
 	silence := in.Uptime() - l.since
 	switch i := slices.IndexFunc(health, func(h locktype.ReplicaHealth) bool { return h.ID == m.ID }); {
@@ -108,7 +125,8 @@ func (l *leadership) describeLocked(m report.Member, health []locktype.ReplicaHe
 		return info
 	case i < 0: // a non-voter
 		if c := in.contacts[m.Address]; c != nil && c.heardAt >= l.since { // an earlier report may predate the invitation
-			silence, info.Ended = in.Uptime()-c.heardAt, hasLost
+			silence = in.Uptime() - c.heardAt
+			info.Ended = hasLost
 			if isHosted && r.Replica.Ready { // its instance may answer while its disk is stalled
 				silence = in.Uptime() - max(c.runningAt, l.since)
 			}

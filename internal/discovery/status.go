@@ -26,8 +26,10 @@ func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) hea
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	seen, groups := in.observationLocked(), []locktype.GroupStatus(nil)
-	s.Voters, s.Unreachable = in.following.cluster.Voters(), make(map[uint64]error)
+	seen := in.observationLocked()
+	var groups []locktype.GroupStatus
+	s.Voters = in.following.cluster.Voters()
+	s.Unreachable = make(map[uint64]error)
 	if c := in.cfg.Engine.Certificates; c != nil {
 		s.CertificateStart, s.Certificate = c.Validity()
 	}
@@ -38,21 +40,30 @@ func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) hea
 		s.Client = false
 		seen.Own = &ownHealth
 	} else if led != nil {
-		s.ClusterID, seen.Reported, groups = led.ClusterID, new(led.HealthWithErrors()), led.Groups
+		s.ClusterID = led.ClusterID
+		seen.Reported = new(led.HealthWithErrors())
+		groups = led.Groups
 		if !in.hasLeaderLocked() {
 			in.reassessVotersLocked(seen.Reported)
 		}
 	}
 	if hostsReplica {
-		s.ReplicaID, s.Epoch, s.ClusterID, s.MemberChanges = own.ReplicaID, own.Epoch, own.ClusterID, own.MemberChanges
-		s.Unreachable, s.Warnings, groups = own.Unreachable, own.Warnings, own.Groups
+		s.ReplicaID = own.ReplicaID
+		s.Epoch = own.Epoch
+		s.ClusterID = own.ClusterID
+		s.MemberChanges = own.MemberChanges
+		s.Unreachable = own.Unreachable
+		s.Warnings = own.Warnings
+		groups = own.Groups
 	}
 	for i := range min(len(groups), len(s.Groups)) {
 		g := groups[i]
-		if s.Client {
-			g.Leader, g.Term = s.Groups[i].Leader, s.Groups[i].Term // the client's are more recent
+		if s.Client { // the client's view is more recent
+			g.Leader = s.Groups[i].Leader
+			g.Term = s.Groups[i].Term
 		}
-		g.Grants, g.Queued = in.observed.grants[i], in.observed.queued[i]
+		g.Grants = in.observed.grants[i]
+		g.Queued = in.observed.queued[i]
 		s.Groups[i] = g
 	}
 	for _, warning := range []string{in.listWarningLocked(), in.rivalWarningLocked(), in.clocks.warning(in.address), in.tlsWarningLocked()} {
@@ -73,7 +84,8 @@ func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) hea
 	if in.hostErr != nil {
 		s.Warnings = append(s.Warnings, health.DescribeHostFailure(in.hostErr))
 	}
-	client.Deployment, client.Instance = raft.WithDiscover, seen
+	client.Deployment = raft.WithDiscover
+	client.Instance = seen
 	return health.Assess(client)
 }
 
@@ -81,7 +93,8 @@ func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) hea
 func (in *Instance) AssessClient(client health.Observation) health.Report {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	client.Deployment, client.Instance = raft.WithDiscover, in.observationLocked()
+	client.Deployment = raft.WithDiscover
+	client.Instance = in.observationLocked()
 	r := health.Assess(client)
 	in.logsOutage = r.Level == locktype.HealthNoMajority
 	return r
@@ -93,7 +106,9 @@ func (in *Instance) reassessVotersLocked(h *locktype.Health) {
 	for i := range h.Replicas {
 		voter := &h.Replicas[i]
 		r := in.reportFromLocked(voter.Address)
-		if voter.Reachable, voter.Err = r != nil && r.Hosts(in.following.cluster, voter.ID), nil; voter.Reachable {
+		voter.Reachable = r != nil && r.Hosts(in.following.cluster, voter.ID)
+		voter.Err = nil
+		if voter.Reachable {
 			h.Reachable++
 		} else if c := in.contacts[voter.Address]; c != nil {
 			voter.Err = c.err
@@ -102,7 +117,8 @@ func (in *Instance) reassessVotersLocked(h *locktype.Health) {
 }
 
 func (in *Instance) observationLocked() *health.Instance {
-	f, now := &in.following, in.Uptime()
+	f := &in.following
+	now := in.Uptime()
 	o := &health.Instance{
 		Grace: in.cfg.Grace, ListAge: timing.MaxAnswerAge, Proposed: f.cluster != nil && f.quiet(now) < in.times.Settle, Ran: f.ran,
 		FollowedFor: now - f.since, Silence: now - f.quorumAt, Slack: in.silenceLimit() - in.times.Unreachable,
@@ -110,9 +126,11 @@ func (in *Instance) observationLocked() *health.Instance {
 	}
 	switch {
 	case in.pause.isolated:
-		o.Withheld.Cause, o.Withheld.Text = health.BadList, errIsolated.Error()+": "+in.listProblemLocked()
+		o.Withheld.Cause = health.BadList
+		o.Withheld.Text = errIsolated.Error() + ": " + in.listProblemLocked()
 	case in.pause.resumedAt != 0:
-		o.Withheld.Cause, o.Withheld.Text = health.NoCluster, errPaused.Error()+": "+cmp.Or(in.listProblemLocked(), "it is asking the listed addresses")
+		o.Withheld.Cause = health.NoCluster
+		o.Withheld.Text = errPaused.Error() + ": " + cmp.Or(in.listProblemLocked(), "it is asking the listed addresses")
 	case in.hasLeaderLocked():
 		o.Leader = in.nameOf(f.leader)
 	default:
@@ -141,7 +159,8 @@ func (in *Instance) listWarningLocked() string {
 
 // tlsWarningLocked names a listed instance that uses TLS while this one does not, or the reverse, or returns "".
 func (in *Instance) tlsWarningLocked() string {
-	t, suspicion := in.transport.Load(), ""
+	t := in.transport.Load()
+	suspicion := ""
 	for _, address := range in.list.Addresses {
 		if t == nil || address == in.address || in.reportFromLocked(address) != nil {
 			continue

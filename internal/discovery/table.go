@@ -61,12 +61,14 @@ func (n *hostnames) table(rows []report.Row, self namedAddress) Table {
 // leader.
 func (in *Instance) leaderRows(ctx context.Context) (rows []report.Row) {
 	in.mu.Lock()
-	leader, found := in.following.leader, in.hasLeaderLocked() && in.following.leader != in.address
+	leader := in.following.leader
+	found := in.hasLeaderLocked() && in.following.leader != in.address
 	in.mu.Unlock()
 	if !found || ctx.Err() != nil {
 		return nil
 	}
-	attempt, start := in.tableTimeout.Begin(in.times.Unit), in.Uptime()
+	attempt := in.tableTimeout.Begin(in.times.Unit)
+	start := in.Uptime()
 	defer func() { attempt.End(in.Uptime()-start, rows != nil) }()
 	ctx, cancel := in.Clock.WithTimeout(ctx, attempt.TimeLimit)
 	defer cancel()
@@ -89,7 +91,8 @@ func (in *Instance) knownRows() (rows []report.Row) {
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	c, all := cmp.Or(in.following.cluster, in.names.lastCluster(), new(report.Cluster)), map[string]report.Member{in.address: {}}
+	c := cmp.Or(in.following.cluster, in.names.lastCluster(), new(report.Cluster))
+	all := map[string]report.Member{in.address: {}}
 	for _, address := range in.list.Addresses {
 		all[address] = report.Member{}
 	}
@@ -102,10 +105,12 @@ func (in *Instance) knownRows() (rows []report.Row) {
 		l := in.names.at(address)
 		row := report.Row{Label: l, Address: address, Client: clients[l.Key], Answers: r != nil}
 		if r == nil || r.Resuming || r.Hosts(c, m.ID) { // otherwise it has restarted without its replica
-			row.Replica, row.Voting = m.ID, m.Voting
+			row.Replica = m.ID
+			row.Voting = m.Voting
 		}
 		if contact := in.contacts[address]; r != nil {
-			row.Zone, row.Level = r.Zone, r.Level
+			row.Zone = r.Zone
+			row.Level = r.Level
 		} else if contact != nil && contact.err != nil {
 			row.Error = describeExchangeError(contact.err)
 		}

@@ -108,7 +108,8 @@ func (d *Directory) ensureLocked() (err error) {
 	}
 	if d.lock == nil || !d.lock.Held() {
 		d.unlock()
-		if d.lock, err = datadir.Lock(d.path); err == nil {
+		d.lock, err = datadir.Lock(d.path)
+		if err == nil {
 			d.locked.Store(&lockedDir{d.path, d.lock})
 		}
 	}
@@ -214,7 +215,8 @@ func (d *Directory) Release() {
 
 // Close releases the directory, and removes a temporary one.
 func (d *Directory) Close() error {
-	if d.Release(); d.isTemporary() && isOwnDir(d.path) {
+	d.Release()
+	if d.isTemporary() && isOwnDir(d.path) {
 		return os.RemoveAll(d.path)
 	}
 	return nil

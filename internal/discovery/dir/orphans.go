@@ -88,10 +88,12 @@ func (d *Directory) adoptOrphan(o Owner) (refusal string) {
 			refusal = err.Error()
 			continue
 		}
-		if d.unlock(); isOwnDir(d.path) {
+		d.unlock()
+		if isOwnDir(d.path) {
 			_ = os.RemoveAll(d.path) // or removeOrphans will
 		}
-		d.path, d.lock = path, lock
+		d.path = path
+		d.lock = lock
 		d.locked.Store(&lockedDir{path, lock})
 		return ""
 	}

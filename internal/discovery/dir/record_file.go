@@ -48,7 +48,8 @@ func (f *RecordFile) Write(dir string, r Record) error {
 	}
 	former, stamp := stampPaths(dir, f.stamp)
 	err := createEmpty(stamp)
-	r.Format, r.Stamp = recordFormat, fileVersion(stamp)
+	r.Format = recordFormat
+	r.Stamp = fileVersion(stamp)
 	text, _ := json.Marshal(r) // cannot fail for this type
 	if err == nil {
 		_, err = f.file.WriteAt(text, 0)
@@ -97,7 +98,8 @@ func (f *RecordFile) Close() {
 // stampPaths returns the paths of the two stamps in dir, beginning with one that has the given version. A stamp is an
 // empty file that is created for one record, which names its version. They alternate, so that a crash leaves a valid pair.
 func stampPaths(dir, version string) (present, next string) {
-	present, next = filepath.Join(dir, "stamp-0"), filepath.Join(dir, "stamp-1")
+	present = filepath.Join(dir, "stamp-0")
+	next = filepath.Join(dir, "stamp-1")
 	if fileVersion(present) != version {
 		return next, present
 	}

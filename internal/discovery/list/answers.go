@@ -18,7 +18,8 @@ func replaces(a *report.SharedAnswer, answer, members []string) bool {
 	if !slices.Contains(answer, a.From) {
 		return false
 	}
-	added, removed := Without(a.Addresses, answer), Without(answer, a.Addresses)
+	added := Without(a.Addresses, answer)
+	removed := Without(answer, a.Addresses)
 	return len(added) > 0 && len(Without(added, a.Added)) == 0 && len(Without(removed, Without(a.Removed, members))) == 0
 }
 
@@ -52,10 +53,12 @@ func (h *answerHistory) record(answer []string, askedAt, patience time.Duration)
 	for _, address := range answer {
 		times := h.named[address]
 		if times != nil && times.ended != 0 && askedAt-times.ended > timing.MaxAnswerAge { // a sample, or a reused address
-			h.consistentSince, times = askedAt, nil
+			h.consistentSince = askedAt
+			times = nil
 		}
 		if times == nil {
-			times, hasNew = &listedTimes{first: askedAt}, true
+			times = &listedTimes{first: askedAt}
+			hasNew = true
 			h.named[address] = times
 		} else if times.last < h.askedAt {
 			h.mixedUntil = askedAt + timing.MaxAnswerAge
@@ -71,7 +74,8 @@ func (h *answerHistory) record(answer []string, askedAt, patience time.Duration)
 	}
 	h.askedAt = askedAt
 	if hasNew || askedAt >= h.mixedUntil || askedAt-h.latestAt > patience || !h.mayPrecedeLatest(answer) {
-		h.latest, h.latestAt = answer, askedAt
+		h.latest = answer
+		h.latestAt = askedAt
 	}
 }
 

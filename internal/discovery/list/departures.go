@@ -57,7 +57,8 @@ func (all Sightings) SetMembers(c *report.Cluster, members map[uint64]string, no
 		if all[key] == nil || all[key].isFromRecord {
 			all[key] = &sighting{since: now}
 		}
-		all[key].cluster, all[key].address = c, cmp.Or(address, all[key].address)
+		all[key].cluster = c
+		all[key].address = cmp.Or(address, all[key].address)
 	}
 }
 

@@ -61,16 +61,23 @@ func (l *List) HasDropped(address string) bool {
 // Record takes in an answer that was requested at askedAt, and reports whether the addresses have changed. After an
 // error, the addresses stay, so that a running cluster outlives its name server.
 func (l *List) Record(addresses []string, err error, askedAt, settle time.Duration) (changed bool) {
-	if l.Err, l.MayBeBehind = err, false; err != nil {
-		l.since, l.Shared, l.SharedBy = 0, nil, ""
+	l.Err = err
+	l.MayBeBehind = false
+	if err != nil {
+		l.since = 0
+		l.Shared = nil
+		l.SharedBy = ""
 		return false
 	}
 	l.recordNamed(addresses, askedAt)
-	if changed = !slices.Equal(addresses, l.Addresses); changed {
-		l.Addresses, l.Digest = addresses, fmt.Sprintf("%.12x", sha256.Sum256([]byte(strings.Join(addresses, " "))))
+	changed = !slices.Equal(addresses, l.Addresses)
+	if changed {
+		l.Addresses = addresses
+		l.Digest = fmt.Sprintf("%.12x", sha256.Sum256([]byte(strings.Join(addresses, " "))))
 		l.changes++
 	}
-	if l.AskedAt = askedAt; changed || l.since == 0 {
+	l.AskedAt = askedAt
+	if changed || l.since == 0 {
 		l.since = askedAt
 	}
 	if l.Settled(settle) {

@@ -100,7 +100,8 @@ func (s Situation) invitations() []Step {
 // cluster keeps its number of voters while it can, even if that gives newcomers the quorum.
 func (s Situation) wantedVoters() InstanceInfos {
 	able := s.Staying().filter(func(m InstanceInfo) bool { return m.CaughtUp }).best(limits.MaxVoters)
-	voters, proven := s.Members.filter(InstanceInfo.isVoter), len(able.filter(InstanceInfo.isProven))
+	voters := s.Members.filter(InstanceInfo.isVoter)
+	proven := len(able.filter(InstanceInfo.isProven))
 	absent := voters.filter(func(m InstanceInfo) bool { return m.Silent && !m.Ended && m.isProven() })
 	switch {
 	case len(absent) == 1 && len(voters)%2 == 1 && 2*proven > len(voters) && len(able) == len(voters)-1 && len(able.filter(InstanceInfo.isVoter)) == len(able):
@@ -119,7 +120,8 @@ func (s Situation) wantedVoters() InstanceInfos {
 // voteChanges returns the next steps toward the wanted voters. If the proven voters are a quorum before and after, they
 // are one throughout.
 func (s Situation) voteChanges() (steps []Step) {
-	voters, wanted := s.Members.filter(InstanceInfo.isVoter), s.wantedVoters()
+	voters := s.Members.filter(InstanceInfo.isVoter)
+	wanted := s.wantedVoters()
 	unwanted := voters.filter(func(m InstanceInfo) bool { return !m.Ended && !slices.Contains(wanted, m) })
 	silent := unwanted.filter(func(m InstanceInfo) bool { return m.Silent })
 	missing := wanted.filter(func(m InstanceInfo) bool { return !m.Voting && len(voters) < limits.MaxVoters })
@@ -136,7 +138,8 @@ func (s Situation) voteChanges() (steps []Step) {
 	case len(s.Members) == 1 && len(wanted) == 0 && !s.IsUnsettled() && (!s.StaleList || isOverdue):
 		return []Step{{Kind: StepStop, ID: s.Self}}
 	case len(missing) > 0 && (missing[0].isProven() || !retiresNewcomerFirst):
-		if steps = []Step{{Kind: StepPromote, ID: missing[0].ID, Address: missing[0].Address}}; !isOverdue {
+		steps = []Step{{Kind: StepPromote, ID: missing[0].ID, Address: missing[0].Address}}
+		if !isOverdue {
 			return steps
 		}
 	}

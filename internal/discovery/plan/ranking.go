@@ -66,7 +66,8 @@ func (all InstanceInfos) markNewcomers(oldest time.Duration) {
 // best returns up to n instances, in the order in which they should vote. The present roles break ties, so that the
 // choice is stable.
 func (all InstanceInfos) best(n int) (chosen InstanceInfos) {
-	inZone, onMachine := make(map[string]int), make(map[[2]string]int)
+	inZone := make(map[string]int)
+	onMachine := make(map[[2]string]int)
 	machine := func(m InstanceInfo) [2]string { return [2]string{m.Zone, cmp.Or(m.Machine, m.Address)} }
 	for rest := slices.Clone(all); len(rest) > 0 && len(chosen) < n; {
 		next := slices.MinFunc(rest, func(a, b InstanceInfo) int {
@@ -78,7 +79,8 @@ func (all InstanceInfos) best(n int) (chosen InstanceInfos) {
 		})
 		inZone[next.Zone]++
 		onMachine[machine(next)]++
-		chosen, rest = append(chosen, next), slices.DeleteFunc(rest, func(m InstanceInfo) bool { return m == next })
+		chosen = append(chosen, next)
+		rest = slices.DeleteFunc(rest, func(m InstanceInfo) bool { return m == next })
 	}
 	return chosen
 }

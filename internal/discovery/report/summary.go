@@ -22,7 +22,8 @@ type Summary struct {
 // HealthWithErrors returns a copy of the health, with its errors.
 func (s *Summary) HealthWithErrors() locktype.Health {
 	h := s.Health
-	h.Summary, h.Replicas = peer.Printable(h.Summary), slices.Clone(h.Replicas)
+	h.Summary = peer.Printable(h.Summary)
+	h.Replicas = slices.Clone(h.Replicas)
 	for i, r := range h.Replicas {
 		if text, ok := s.Errors[r.ID]; ok {
 			h.Replicas[i].Err = errors.New(peer.Printable(text))
@@ -43,7 +44,8 @@ func Summarize(s locktype.Status) *Summary {
 	sum := &Summary{ClusterID: s.ClusterID, Level: byte(s.Level), Health: s.Health, Errors: make(map[uint64]string), Groups: s.Groups}
 	for i, r := range s.Health.Replicas {
 		if r.Err != nil {
-			sum.Errors[r.ID], sum.Health.Replicas[i].Err = r.Err.Error(), nil
+			sum.Errors[r.ID] = r.Err.Error()
+			sum.Health.Replicas[i].Err = nil
 		}
 	}
 	return sum

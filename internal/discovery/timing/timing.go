@@ -22,6 +22,8 @@ const (
 	// SampleTime is how long it takes to tell samples from cached answers. An address must be missing one MaxAnswerAge after
 	// it was named, and be named again after a second one. The third is a margin.
 	SampleTime = 3 * MaxAnswerAge
+	// SteadyListPolls is how many times Times.ListPoll a steady instance waits between two calls of Discover.
+	SteadyListPolls = 4
 	// ListMemory is how long an address is remembered after it has left the list. It covers five lookups of a steady instance.
 	ListMemory = 10 * time.Second
 	// OutageMemory replaces ListMemory while no cluster runs, for the addresses that do not respond. A crashed pod has
