@@ -99,7 +99,8 @@ func (in *Instance) moveAfterHandover(address string, alternatives []string) err
 	in.mu.Lock()
 	h := in.hosted
 	// A voter first hands over its vote, which one odd answer must not cause.
-	in.moving = len(alternatives) > 0 && h != nil && !in.list.Has(address) && in.list.Settled(timing.MaxAnswerAge)
+	staysUnlisted := !in.list.Has(address) && in.list.Settled(timing.MaxAnswerAge)
+	in.moving = len(alternatives) > 0 && h != nil && staysUnlisted
 	if in.moving && in.list.Settled(timing.MaxAnswerAge+in.times.Stuck) { // there is no quorum, or no substitute
 		h.stop(errAbandoned)
 	}

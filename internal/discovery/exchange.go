@@ -17,7 +17,8 @@ func (in *Instance) signalLocked() {
 
 // isSteadyLocked reports whether the instance has its place in a running cluster, and so needs to do little.
 func (in *Instance) isSteadyLocked() bool {
-	return in.hasLeaderLocked() && in.following.ran && proc.IsClosed(in.joined) && !in.leaving && !in.pause.blocks()
+	clusterRuns := in.hasLeaderLocked() && in.following.ran
+	return clusterRuns && proc.IsClosed(in.joined) && !in.leaving && !in.pause.blocks()
 }
 
 // targetsLocked returns the addresses with which to exchange reports in this round. The table in
@@ -25,7 +26,8 @@ func (in *Instance) isSteadyLocked() bool {
 func (in *Instance) targetsLocked() (targets []string) {
 	f := &in.following
 	listed := in.list.Addresses
-	if in.address == "" || f.cluster == nil && !in.list.Has(in.address) {
+	waitsForList := f.cluster == nil && !in.list.Has(in.address)
+	if in.address == "" || waitsForList {
 		return nil
 	}
 	hasLeader := in.hasLeaderLocked()
@@ -46,8 +48,11 @@ func (in *Instance) targetsLocked() (targets []string) {
 		targets = append(targets, m.Address)
 	}
 	for _, address := range listed {
+		c := in.contacts[address]
+		lacksReport := c == nil || in.Uptime()-c.heardAt > in.times.ReportDue
 		// The clocks of all instances count until there are members.
-		if c := in.contacts[address]; c == nil || in.Uptime()-c.heardAt > in.times.ReportDue || !f.ran && in.Uptime()-c.calledAt >= in.times.Unit {
+		needsClock := c != nil && !f.ran && in.Uptime()-c.calledAt >= in.times.Unit
+		if lacksReport || needsClock {
 			targets = append(targets, address)
 		}
 	}
@@ -98,28 +103,56 @@ func (in *Instance) searchLocked() string {
 func (in *Instance) reportLocked() *report.Report {
 	in.seq++
 	r := &report.Report{
-		Instance: in.id, Seq: in.seq, Revision: in.revision, Label: in.label,
-		Address: in.address, Zone: in.cfg.Engine.Zone, Uptime: in.Uptime(), Groups: in.cfg.Engine.Groups, Level: in.MaxLevel,
-		Age: in.ageLocked(), Crashes: in.recentCrashesLocked(), Machine: in.cfg.Engine.BootID, Resuming: in.resuming != nil,
-		Leaving: in.leaving || in.moving, Available: in.isAvailableLocked(), CannotFound: in.cannotFoundLocked(),
-		Cluster: in.following.cluster, Replica: in.replicaStateLocked(),
-		List: in.list.Digest, ListSize: len(in.list.Addresses), Answer: in.list.Shared, Quiet: in.following.quiet(in.Uptime()),
-		Obstacle: in.obstacleLocked(), Waiting: in.waiting, WantsRestore: in.wantsRestoreLocked(),
-		Unlisted: in.list.Err != nil || !in.list.Has(in.address), Rival: in.rivalLocked(), Replaced: in.replaced,
-		Clock: in.Clock.Now().UnixMilli(), AgreedTime: in.clocks.agreedTime(),
-		Hurried: in.hurried,
+		Instance: in.id,
+		Seq:      in.seq,
+		Revision: in.revision,
+		Label:    in.label,
+
+		Address:  in.address,
+		Zone:     in.cfg.Engine.Zone,
+		Uptime:   in.Uptime(),
+		Groups:   in.cfg.Engine.Groups,
+		Level:    in.MaxLevel,
+		Age:      in.ageLocked(),
+		Crashes:  in.recentCrashesLocked(),
+		Machine:  in.cfg.Engine.BootID,
+		Resuming: in.resuming != nil,
+
+		Leaving:     in.leaving || in.moving,
+		Hurried:     in.hurried,
+		Available:   in.isAvailableLocked(),
+		CannotFound: in.cannotFoundLocked(),
+		Cluster:     in.following.cluster,
+		Replica:     in.replicaStateLocked(),
+
+		List:         in.list.Digest,
+		ListSize:     len(in.list.Addresses),
+		Answer:       in.list.Shared,
+		Quiet:        in.following.quiet(in.Uptime()),
+		Obstacle:     in.obstacleLocked(),
+		Waiting:      in.waiting,
+		WantsRestore: in.wantsRestoreLocked(),
+
+		Unlisted: in.list.Err != nil || !in.list.Has(in.address),
+		Rival:    in.rivalLocked(),
+		Replaced: in.replaced,
+
+		Clock:      in.Clock.Now().UnixMilli(),
+		AgreedTime: in.clocks.agreedTime(),
 	}
 	if in.resuming != nil {
 		r.Recorded = in.resuming.Cluster.ID
 	}
-	if r.Replica != nil || r.Cluster != nil && !in.hasLeaderLocked() {
+	lacksLeader := r.Cluster != nil && !in.hasLeaderLocked()
+	if r.Replica != nil || lacksLeader {
 		r.Sightings = in.sightings.Report(r.Cluster, in.list, r.Uptime)
 	}
 	if r.Replica != nil {
 		r.Sightings[r.Replica.ID] = report.Sighting{Age: r.Uptime - in.movedAt, List: r.List}
 	}
 	in.names.learn(r, in.following.cluster, in.address)
-	if r.Cluster != nil && (in.following.leader == in.address || !in.hasLeaderLocked()) {
+	isLeader := r.Cluster != nil && in.following.leader == in.address
+	if isLeader || lacksLeader {
 		r.Labels = make(map[uint64]report.Label)
 		for _, m := range r.Cluster.Members {
 			r.Labels[m.ID] = in.names.ofReplica(m.ID).Label
@@ -133,12 +166,14 @@ func (in *Instance) observe(m *report.Message) {
 	r := m.Report
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if r.Address == "" || r.Address == in.address || r.Cluster != nil && len(r.Cluster.Members) == 0 {
+	hasEmptyCluster := r.Cluster != nil && len(r.Cluster.Members) == 0
+	if r.Address == "" || r.Address == in.address || hasEmptyCluster {
 		return
 	}
 	c := in.contactLocked(r.Address)
 	before := in.reportFromLocked(r.Address)
-	if c.report != nil && c.report.Instance == r.Instance && c.report.Seq > r.Seq {
+	isOutdated := c.report != nil && c.report.Instance == r.Instance && c.report.Seq > r.Seq
+	if isOutdated {
 		return // it was overtaken on another stream
 	}
 	c.report = r

@@ -49,7 +49,9 @@ func (in *Instance) exchangeLoop() {
 // replicas keep the short one, so that many instances do not load the few that could end it.
 func (in *Instance) exchangeIntervalLocked() time.Duration {
 	isBystander := in.hosted == nil && in.list.Has(in.address) && !in.isFounderLocked()
-	if in.isSteadyLocked() || isBystander && in.following.quiet(in.Uptime()) > in.times.Settle {
+	hasWaitedLong := in.following.quiet(in.Uptime()) > in.times.Settle
+	leavesItToOthers := isBystander && hasWaitedLong
+	if in.isSteadyLocked() || leavesItToOthers {
 		return in.schedule.Until(in.times.Unit)
 	}
 	return in.times.Round

@@ -63,11 +63,13 @@ func (in *Instance) Foundings() (count uint64, founded time.Time) {
 // hasLeaderLocked reports whether the instance is in contact with a leader, through its replica or through reports.
 func (in *Instance) hasLeaderLocked() bool {
 	f := &in.following
-	if f.leader == "" || in.Uptime()-f.quorumAt > in.times.ReportDue+in.Scheduling.Slack(raft.GoroutineWakeupsPerRead) {
+	if f.leader == "" {
 		return false
 	}
+	isReportLate := in.Uptime()-f.quorumAt > in.times.ReportDue+in.Scheduling.Slack(raft.GoroutineWakeupsPerRead)
 	c := in.contacts[f.leader]
-	return c == nil || c.err == nil || c.failedAt < f.quorumAt
+	hasFailedSince := c != nil && c.err != nil && c.failedAt >= f.quorumAt
+	return !isReportLate && !hasFailedSince
 }
 
 // learnLocked updates what the instance knows of its cluster from a report, which may be its own. listsUs tells whether
@@ -120,7 +122,8 @@ func (in *Instance) learnRoleLocked(r *report.Report, listsUs bool) {
 	h := in.hosted
 	announced := new(report.Roles)
 	isFromLeader := r.Address == f.leader && r.HasQuorum()
-	if isFromLeader && (r.Replica.Roles != nil || r.Address != in.address && r.NeedsVote()) { // such a leader knows no newcomers
+	knowsNoRoles := r.Address != in.address && r.NeedsVote() // a leader of that release has no newcomers
+	if isFromLeader && (r.Replica.Roles != nil || knowsNoRoles) {
 		announced = cmp.Or(r.Replica.Roles, announced)
 		if h != nil {
 			h.setNewcomersLocked(announced.Newcomers)
@@ -130,7 +133,8 @@ func (in *Instance) learnRoleLocked(r *report.Report, listsUs bool) {
 	isMember := h != nil && (voters[h.id] == in.address || slices.Contains(announced.NonVoters, h.id))
 	isSubstitute := isFromLeader && listsUs && len(voters)+len(announced.NonVoters) >= plan.MaxReplicas
 	cannotVote := in.observed.level() > in.MaxLevel // waiting for a vote would block the rollback of a release
-	if f.ran && (isMember || isSubstitute || cannotVote) && !proc.IsClosed(in.joined) {
+	hasItsPlace := isMember || isSubstitute || cannotVote
+	if f.ran && hasItsPlace && !proc.IsClosed(in.joined) {
 		close(in.joined)
 	}
 }
@@ -138,18 +142,27 @@ func (in *Instance) learnRoleLocked(r *report.Report, listsUs bool) {
 // deniesQuorumLocked reports whether the leader that r names has itself reported that it has no quorum. Its followers
 // notice that later, and believing each in turn would start a round of exchanges for every report.
 func (in *Instance) deniesQuorumLocked(leader string, r *report.Report) bool {
-	if leader == in.address && r.Address != leader {
+	switch leader {
+	case r.Address:
+		return false
+	case in.address:
 		own := in.replicaStateLocked()
 		return own == nil || !own.Quorum
 	}
 	c := in.contacts[leader]
-	return r.Address != leader && c != nil && c.report != nil && !c.report.HasQuorum() && in.Uptime()-c.heardAt < in.times.Response
+	hasJustReported := c != nil && c.report != nil && in.Uptime()-c.heardAt < in.times.Response
+	return hasJustReported && !c.report.HasQuorum()
 }
 
 // maybeAdoptLocked follows the cluster in r if that takes precedence over the instance's own, and reports whether it did.
 func (in *Instance) maybeAdoptLocked(r *report.Report, listsUs bool) bool {
 	f := &in.following
-	if !r.HasQuorum() || r.Groups != in.cfg.Engine.Groups || r.Cluster.ID == in.replaced || f.cluster != nil && !r.Running() {
+	if !r.HasQuorum() || r.Groups != in.cfg.Engine.Groups {
+		return false
+	}
+	wasReplaced := r.Cluster.ID == in.replaced
+	keepsOwnCluster := f.cluster != nil && !r.Running() // only a cluster that grants locks takes the place of another
+	if wasReplaced || keepsOwnCluster {
 		return false
 	}
 	isMerge := f.ran && f.quiet(in.Uptime()) < in.times.Stuck
@@ -178,8 +191,10 @@ func (in *Instance) maybeAdoptLocked(r *report.Report, listsUs bool) bool {
 // listsAllowLocked reports whether the lists show that the cluster in r is of this deployment. isMerge tells whether the
 // instance's own cluster may still be running.
 func (in *Instance) listsAllowLocked(r *report.Report, listsUs, isMerge bool) bool {
-	switch f := &in.following; {
-	case f.ran && mostMembers(f.cluster, in.list.Has) && !in.contacts[r.Address].listsOurCluster: // the own may only be cut off
+	f := &in.following
+	mayBeCutOff := f.ran && mostMembers(f.cluster, in.list.Has) // the own cluster may still run at the listed members
+	switch {
+	case mayBeCutOff && !in.contacts[r.Address].listsOurCluster:
 		return false
 	case isMerge:
 		return r.Cluster.NewerThan(f.cluster) && in.mayMergeLocked(r)
@@ -190,7 +205,8 @@ func (in *Instance) listsAllowLocked(r *report.Report, listsUs, isMerge bool) bo
 // hasLowerTokensLocked reports whether the cluster in r grants tokens below one that the instance has seen in another.
 // Only a leader's report tells.
 func (in *Instance) hasLowerTokensLocked(r *report.Report) (isLower, isKnown bool) {
-	if in.cfg.Engine.Join || !r.ChecksRivals() || in.observed.token.IsZero() || in.observed.tokenOf.Is(r.Cluster) {
+	knowsOtherToken := !in.observed.token.IsZero() && !in.observed.tokenOf.Is(r.Cluster)
+	if in.cfg.Engine.Join || !r.ChecksRivals() || !knowsOtherToken {
 		return false, true
 	}
 	lowest := r.Replica.Summary.LowestToken()

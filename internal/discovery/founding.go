@@ -117,8 +117,9 @@ func (in *Instance) maybeFoundLocked() {
 			reports = append(reports, &judged)
 		}
 	}
+	blamesList := own.Obstacle != "" && in.list.KeepsChanging() // judge then refuses with that obstacle
 	switch {
-	case len(silent) > 0 && (own.Obstacle == "" || !in.list.KeepsChanging()):
+	case len(silent) > 0 && !blamesList:
 		in.waiting = in.silenceObstacleLocked(silent)
 	case own.CannotFound:
 		in.waiting = health.Advise(fmt.Sprintf("%s cannot host a replica: %v", own.Name(), in.hostErr), health.DirAdvice)
@@ -213,7 +214,8 @@ func (in *Instance) stopFoundingLocked() {
 func (in *Instance) accept(ctx context.Context, p *report.Proposal) (*backup.Carryover, error) {
 	in.mu.Lock()
 	refusal := in.obstacleLocked()
-	if refusal == "" && (p.Cluster == nil || p.Instance != in.id || p.Revision != in.revision) {
+	isUnchanged := p.Instance == in.id && p.Revision == in.revision
+	if refusal == "" && (p.Cluster == nil || !isUnchanged) {
 		refusal = "it has changed since its last report"
 	}
 	if refusal == "" {

@@ -37,9 +37,9 @@ type hosted struct {
 	replica   Replica // nil while it starts, and then constant
 	state     report.ReplicaState
 	stateAt   time.Duration      // uptime
-	manifest  string             // see ReplicaRecord; "" unless the replica runs
+	manifest  string             // see dir.ReplicaRecord; "" unless the replica runs
 	reopening *dir.ReplicaRecord // of the former process, until the replica has opened or failed to
-	attempts  int                // see ReplicaRecord
+	attempts  int                // see dir.ReplicaRecord
 	newcomers []uint64           // as last passed to the replica
 	drainErr  error
 	isLast    bool // the instance is shutting down, and no other can take the only vote
@@ -185,16 +185,19 @@ func (in *Instance) watch(h *hosted, r Replica) error {
 	defer cancel()
 	drain.Go(func() { in.drainOnRequest(draining, h, r) })
 	var led *report.Summary
-	var summaryAt, checkedAt time.Duration // their limits allow for timer jitter
+	var summaryAt, checkedAt time.Duration
 	for {
 		steadyFor, changed := in.steadyFor(r) // before RaftState, so that no change is missed
 		state := r.RaftState()
 		if err := r.Err(); err != nil { // after RaftState, which means nothing once the replica has failed
 			return err
 		}
-		if !state.Quorum || state.Leader != h.id {
+		leads := state.Quorum && state.Leader == h.id
+		lacksTokens := state.Ready && led.LowestToken().IsZero()
+		isSummaryOld := in.Uptime()-summaryAt >= in.times.AlmostUnit/2
+		if !leads {
 			led = nil
-		} else if led == nil || state.Ready && led.LowestToken().IsZero() || in.Uptime()-summaryAt >= in.times.AlmostUnit/2 {
+		} else if led == nil || lacksTokens || isSummaryOld {
 			status, _ := r.Status()
 			led = report.Summarize(status)
 			summaryAt = in.Uptime()
@@ -244,7 +247,9 @@ func (in *Instance) updateState(h *hosted, state report.RaftState, led *report.S
 		in.hostErr = nil
 		in.hostBackoff.Reset()
 	}
-	if before.Ready != state.Ready || before.Quorum != state.Quorum || before.Leader != state.Leader || !maps.Equal(before.Voters, state.Voters) {
+	leaderHasChanged := before.Quorum != state.Quorum || before.Leader != state.Leader
+	votersHaveChanged := !maps.Equal(before.Voters, state.Voters)
+	if before.Ready != state.Ready || leaderHasChanged || votersHaveChanged {
 		in.membersChangedLocked()
 	}
 	in.learnLocked(&report.Report{Address: in.address, Cluster: in.following.cluster, Replica: in.replicaStateLocked()}, true /* listsUs */)
@@ -252,7 +257,9 @@ func (in *Instance) updateState(h *hosted, state report.RaftState, led *report.S
 
 // hostedLocked returns the given replica of c if this instance hosts it, and otherwise nil. c may be nil.
 func (in *Instance) hostedLocked(c *report.Cluster, id uint64) *hosted {
-	if h := in.hosted; h != nil && h.replica != nil && c != nil && h.cluster.ID == c.ID && h.id == id {
+	h := in.hosted
+	hasStarted := h != nil && h.replica != nil
+	if hasStarted && h.cluster.Is(c) && h.id == id {
 		return h
 	}
 	return nil

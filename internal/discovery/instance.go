@@ -78,10 +78,10 @@ type Instance struct {
 	contacts    map[string]*contact // the other instances, by address
 	turn        int                 // position in the list of the next address to try in a search
 	searchAfter time.Duration       // the uptime at which that one is due
-	seq         uint64              // see report
-	revision    uint64              // see report
+	seq         uint64              // see report.Report
+	revision    uint64              // see report.Report
 	leaving     bool                // Shutdown was called
-	hurried     bool                // see report
+	hurried     bool                // see report.Report
 	logsOutage  bool                // the last result of AssessClient was an outage, which the client logs
 
 	formerAge  time.Duration // the age that the former process has recorded
@@ -93,7 +93,7 @@ type Instance struct {
 
 	following   following
 	predecessor string // ID of the cluster that it gave up for a founding, until it follows one that runs
-	replaced    string // see report
+	replaced    string // see report.Report
 	sightings   list.Sightings
 	hosted      *hosted
 	hostErr     error         // why the last replica has failed
@@ -101,7 +101,7 @@ type Instance struct {
 	hostBackoff backoff.Exponential
 
 	founding  bool             // this instance has proposed the cluster that it follows, and awaits the answers
-	waiting   string           // see report
+	waiting   string           // see report.Report
 	carryover backup.Carryover // kept until a cluster runs
 	observed  observed
 	rollout   rollout

@@ -36,8 +36,9 @@ func (in *Instance) planLoop() {
 		in.mu.Lock()
 		h := in.hosted
 		state := in.replicaStateLocked()
+		isRunning := state != nil && state.Ready && state.Quorum
 		switch {
-		case state == nil || !state.Ready || !state.Quorum || state.Leader != state.ID:
+		case !isRunning || state.Leader != state.ID:
 			l = nil
 		case l == nil || l.hosted != h:
 			l = &leadership{in: in, hosted: h, replica: h.replica, since: in.Uptime(), settledAt: in.Uptime()}
@@ -133,7 +134,8 @@ func (l *leadership) announceMembers(ctx context.Context) ([]raft.Membership, er
 			c.Members[i].Address = known.Members[j].Address
 		}
 	}
-	if c.Version > known.Version || c.Version == known.Version && !slices.Equal(c.Members, known.Members) {
+	hasNewAddress := c.Version == known.Version && !slices.Equal(c.Members, known.Members)
+	if c.Version > known.Version || hasNewAddress {
 		l.logVoterChanges(known, c)
 		in.setClusterLocked(c)
 	}

@@ -61,7 +61,11 @@ func (d *linkDialer) isSilentLocked(address string) bool {
 		return d.in.hosted == nil
 	}
 	c := d.in.contacts[address]
-	return c != nil && (c.err != nil || c.busy && d.in.reportFromLocked(address) == nil)
+	if c == nil {
+		return false
+	}
+	awaitsReport := c.busy && d.in.reportFromLocked(address) == nil
+	return c.err != nil || awaitsReport
 }
 
 // refreshLocked asks the members for the present voters at a redial. The leader tells only members of a change, and an
@@ -150,7 +154,8 @@ func (in *Instance) serveLink(request *report.LinkRequest, s link.Stream) {
 	in.mu.Lock()
 	h := in.hosted
 	var r Replica
-	if h != nil && h.cluster.ID == request.Cluster && h.links.Err() == nil && in.MayServe() {
+	hostsCluster := h != nil && h.cluster.ID == request.Cluster
+	if hostsCluster && h.links.Err() == nil && in.MayServe() {
 		r = h.replica
 	}
 	in.mu.Unlock()

@@ -124,7 +124,9 @@ func (in *Instance) latestAnswer(answer []string, askedAt time.Duration) []strin
 // sharedAnswersLocked returns the answers that this instance and those in contact with it share, and those that they relay.
 func (in *Instance) sharedAnswersLocked() (direct, relayed []*report.SharedAnswer) {
 	// Whoever shares an answer may have to found by it. With Join, its list need not even be right.
-	if !in.cfg.Engine.Join && in.Uptime() >= in.hostAfter && in.Uptime()-in.following.quorumAt >= timing.MaxAnswerAge {
+	canFound := !in.cfg.Engine.Join && in.Uptime() >= in.hostAfter
+	isLongOutage := in.Uptime()-in.following.quorumAt >= timing.MaxAnswerAge
+	if canFound && isLongOutage {
 		if own := in.list.Share(in.address); own != nil {
 			direct = append(direct, own)
 		}

@@ -65,31 +65,54 @@ func (in *Instance) hasOnlyVoteLocked() bool {
 // isIsolatedLocked reports whether this instance has the only vote, reaches no other, and may have been dropped from the
 // list. It keeps its quorum then, while the others may found a cluster.
 func (in *Instance) isIsolatedLocked() bool {
-	l := in.list
-	f := &in.following
 	if in.cfg.Engine.Join || !in.hasOnlyVoteLocked() {
 		return false
 	}
+	l := in.list
+	listsOthers := len(l.Addresses) > 1
 	isDropped := !l.Has(in.address) && l.AskedAt >= timing.MaxAnswerAge // an earlier answer may be from before its start
-	isUnknown := l.Err != nil && in.Uptime()-l.AskedAt >= timing.MaxAnswerAge && len(l.Addresses) > 1
-	isDisconnected := in.hasLostIP && len(l.Addresses) > 1 // Docker delists such a container at once
+	isUnknown := listsOthers && l.Err != nil && in.Uptime()-l.AskedAt >= timing.MaxAnswerAge
+	isDisconnected := listsOthers && in.hasLostIP // Docker delists such a container at once
 	// Two caches may disagree, so an answer that names it again can be the older one.
-	mayBeStale := in.pause.isolated && l.AskedAt-in.absentAt < timing.MaxAnswerAge && len(l.Addresses) > 1
-	return (isDropped || isUnknown || isDisconnected || mayBeStale) && !slices.ContainsFunc(slices.Concat(l.Addresses, in.sightings.Addresses()), func(address string) bool {
-		r := in.reportFromLocked(address)
-		return address != in.address && r != nil && (r.Cluster == nil || r.Follows(f.cluster))
-	})
+	mayBeStale := listsOthers && in.pause.isolated && l.AskedAt-in.absentAt < timing.MaxAnswerAge
+	mayBeUnlisted := isDropped || isUnknown || isDisconnected || mayBeStale
+	return mayBeUnlisted && !in.reachesAnotherLocked()
+}
+
+// reachesAnotherLocked reports whether a listed instance or a member responds, and follows no other cluster.
+func (in *Instance) reachesAnotherLocked() bool {
+	for _, address := range slices.Concat(in.list.Addresses, in.sightings.Addresses()) {
+		if address == in.address {
+			continue
+		}
+		if r := in.reportFromLocked(address); r != nil && !r.FollowsOtherThan(in.following.cluster) {
+			return true
+		}
+	}
+	return false
 }
 
 // hasNoSuccessorLocked reports whether the list was read and each of its addresses tried after the given uptime, without
 // finding a listed rival.
 func (in *Instance) hasNoSuccessorLocked(since time.Duration) bool {
-	isRead := in.list.AskedAt >= since || in.cfg.Engine.Join && in.list.Err != nil // with Join, only an operator starts a successor
-	return isRead && !slices.ContainsFunc(in.list.Addresses, func(address string) bool {
+	wasRead := in.list.AskedAt >= since
+	lastAnswerSuffices := in.cfg.Engine.Join && in.list.Err != nil // with Join, only an operator starts a successor
+	if !wasRead && !lastAnswerSuffices {
+		return false
+	}
+	for _, address := range in.list.Addresses {
+		if address == in.address {
+			continue
+		}
 		c := in.contacts[address]
 		r := in.reportFromLocked(address)
-		return address != in.address && (c == nil || c.triedAt < since || r != nil && in.showsRivalLocked(r) && isListed(r, in.list))
-	})
+		wasTried := c != nil && c.triedAt >= since
+		showsSuccessor := r != nil && in.showsRivalLocked(r) && isListed(r, in.list)
+		if !wasTried || showsSuccessor {
+			return false
+		}
+	}
+	return true
 }
 
 // A guardedLink is the replica's end of a link. It fails while the replica may not serve.

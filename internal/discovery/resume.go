@@ -2,7 +2,6 @@ package discovery
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
@@ -57,7 +56,9 @@ func (in *Instance) awaitsProofLocked(r *report.Report) bool {
 	if p == nil {
 		return false
 	}
-	if r.Replaced == p.Cluster.ID || r.Follows(p.Cluster) && r.Cluster.Version > p.Cluster.Version && !r.Cluster.HasMember(p.ID) {
+	wasReplaced := r.Replaced == p.Cluster.ID
+	wasRemoved := r.Follows(p.Cluster) && r.Cluster.Version > p.Cluster.Version && !r.Cluster.HasMember(p.ID)
+	if wasReplaced || wasRemoved {
 		in.giveUpResumingLocked("it was removed, or its cluster replaced")
 	}
 	in.maybeResumeLocked()
@@ -157,10 +158,15 @@ func (in *Instance) giveUpResumingLocked(why string) {
 // needed its acceptance.
 func (in *Instance) hasWitnessLocked(p *resumption) bool {
 	gap := in.gap(p.ReplicaRecord)
-	return in.findReportLocked(func(r *report.Report) bool {
-		given := in.contacts[r.Address].promise
-		return given != nil && in.list.Has(r.Address) && r.Follows(p.Cluster) && given.Following-given.Following/8 > gap // an eighth for drift
-	}) != nil
+	isWitness := func(r *report.Report) bool {
+		promise := in.contacts[r.Address].promise
+		if promise == nil {
+			return false
+		}
+		followedFor := promise.Following - promise.Following/8 // an eighth for drift
+		return in.list.Has(r.Address) && r.Follows(p.Cluster) && followedFor > gap
+	}
+	return in.findReportLocked(isWitness) != nil
 }
 
 // isGapShortLocked reports whether a cluster that was founded in the gap would still be in its grace period, and all
@@ -168,21 +174,31 @@ func (in *Instance) hasWitnessLocked(p *resumption) bool {
 func (in *Instance) isGapShortLocked(p *resumption) bool {
 	l := in.list
 	switch {
-	case in.gap(p.ReplicaRecord) >= in.times.ShortGap, in.omissionLocked(in.possibleFoundersLocked()) != "":
+	case in.gap(p.ReplicaRecord) >= in.times.ShortGap:
 		return false
-	case l.Digest != p.List && !l.Settled(in.times.Settle/2): // one answer may be a sample
+	case in.omissionLocked(in.possibleFoundersLocked()) != "":
+		return false
+	case l.Digest != p.List && !l.Settled(in.times.Unit): // one answer may be a sample
 		return false
 	case in.cfg.Engine.Restore != "": // all may have been restarted to restore it
 		return false
 	}
-	return !slices.ContainsFunc(l.Addresses, func(address string) bool {
+	for _, address := range l.Addresses {
 		if address == in.address {
-			return false
+			continue
 		}
 		r := in.reportFromLocked(address)
-		c := in.contacts[address]
-		return r == nil || c.promise == nil || !c.promise.ListIsComplete || r.List != l.Digest || r.Cluster != nil && !r.Follows(p.Cluster)
-	})
+		if r == nil {
+			return false
+		}
+		promise := in.contacts[address].promise
+		hasPromised := promise != nil && promise.ListIsComplete
+		hasSameList := r.List == l.Digest
+		if !hasPromised || !hasSameList || r.FollowsOtherThan(p.Cluster) {
+			return false
+		}
+	}
+	return true
 }
 
 // exchangePromisesLocked records the promise in m, and makes one if its sender is resuming.
@@ -200,11 +216,14 @@ func (in *Instance) exchangePromisesLocked(c *contact, m *report.Message) {
 
 // promiseLocked returns the promise for a message to c, or nil if that is not resuming.
 func (in *Instance) promiseLocked(c *contact) *report.Promise {
-	if !c.report.Resuming || !in.MayServe() && in.following.cluster != nil { // a pause may not be noticed yet
+	if !c.report.Resuming {
 		return nil
 	}
-	return &report.Promise{
-		Instance: c.promisedTo, Following: in.Uptime() - max(in.following.since, in.absentAt),
-		ListIsComplete: in.listProblemLocked() == "" && in.omissionLocked(in.possibleFoundersLocked()) == "" && !in.wantsRestoreLocked(),
+	mayHaveBeenPaused := in.following.cluster != nil && !in.MayServe() // absentAt may not show the pause yet
+	if mayHaveBeenPaused {
+		return nil
 	}
+	followedFor := in.Uptime() - max(in.following.since, in.absentAt)
+	listsEveryone := in.listProblemLocked() == "" && in.omissionLocked(in.possibleFoundersLocked()) == ""
+	return &report.Promise{Instance: c.promisedTo, Following: followedFor, ListIsComplete: listsEveryone && !in.wantsRestoreLocked()}
 }

@@ -34,28 +34,41 @@ func mostMembers(c *report.Cluster, match func(address string) bool) bool {
 // Fewer may be addresses that have passed to another deployment.
 func isListed(r *report.Report, l *list.List) bool {
 	named, all := countMembers(r.Cluster, l.Has)
-	return 2*named > all && (named == all || r.List == l.Digest)
+	namesMost := 2*named > all
+	hasSameList := r.List == l.Digest
+	return namesMost && (named == all || hasSameList)
 }
 
 // mayFollow reports whether the cluster in r is of the deployment that l describes. A single address proves nothing
 // while a cache may explain that the lists differ.
 func mayFollow(r *report.Report, l *list.List, listsUs bool) bool {
-	return listsUs && l.Has(r.Address) && isListed(r, l) && (r.List == l.Digest || len(r.Cluster.Members) > 1 || l.Settled(timing.MaxAnswerAge))
+	listEachOther := listsUs && l.Has(r.Address)
+	if !listEachOther || !isListed(r, l) {
+		return false
+	}
+	hasSameList := r.List == l.Digest
+	hasSeveralMembers := len(r.Cluster.Members) > 1
+	cachesHaveExpired := l.Settled(timing.MaxAnswerAge)
+	return hasSameList || hasSeveralMembers || cachesHaveExpired
 }
 
 // mayMergeLocked reports whether the cluster in r and this instance's list each other.
 func (in *Instance) mayMergeLocked(r *report.Report) bool {
 	c := in.contacts[r.Address]
-	isSingle := len(in.following.cluster.Members) == 1
-	return c.listsUs && c.listsOurCluster && isListed(r, in.list) && (!isSingle || mayFollow(r, in.list, c.listsUs))
+	listEachOther := c.listsUs && c.listsOurCluster && isListed(r, in.list)
+	if len(in.following.cluster.Members) == 1 {
+		return listEachOther && mayFollow(r, in.list, c.listsUs)
+	}
+	return listEachOther
 }
 
 // mayBelongLocked reports whether the sender of r, its latest report, may be of this deployment.
 func (in *Instance) mayBelongLocked(r *report.Report) bool {
 	l := in.list
 	namedAt, wasNamed := l.NamedAt(r.Address)
+	wasNamedLately := wasNamed && l.AskedAt-namedAt <= timing.ListMemory
 	switch {
-	case in.contacts[r.Address].listsUs, in.sightings.Knows(r.Cluster), wasNamed && l.AskedAt-namedAt <= timing.ListMemory:
+	case in.contacts[r.Address].listsUs, in.sightings.Knows(r.Cluster), wasNamedLately:
 		return true
 	case !wasNamed || !mostMembers(r.Cluster, l.WasNamed):
 		return false
@@ -71,7 +84,8 @@ func (in *Instance) mayBelongLocked(r *report.Report) bool {
 // from the lowest address, so that messages are stable.
 func (in *Instance) findReportLocked(match func(*report.Report) bool) (found *report.Report) {
 	for address := range in.contacts {
-		if address == in.address || found != nil && address > found.Address {
+		hasFoundLower := found != nil && address > found.Address
+		if address == in.address || hasFoundLower {
 			continue
 		}
 		if r := in.reportFromLocked(address); r != nil && match(r) {
@@ -83,7 +97,8 @@ func (in *Instance) findReportLocked(match func(*report.Report) bool) (found *re
 
 // showsRivalLocked reports whether the sender of r is in contact with a running cluster other than this instance's.
 func (in *Instance) showsRivalLocked(r *report.Report) bool {
-	inContact := r.Running() || r.Cluster != nil && r.Cluster.Version > 0 && r.Quiet < in.times.Settle
+	heardQuorumLately := r.Cluster != nil && r.Cluster.Version > 0 && r.Quiet < in.times.Settle
+	inContact := r.Running() || heardQuorumLately
 	return inContact && !r.Follows(in.following.cluster)
 }
 
@@ -93,9 +108,11 @@ func (in *Instance) rivalLocked() string {
 	if f := &in.following; f.cluster == nil || f.ran {
 		return ""
 	}
-	if r := in.findReportLocked(func(r *report.Report) bool { // an earlier report may show the cluster that has ended since
-		return in.contacts[r.Address].heardAt > in.following.since && in.showsRivalLocked(r) && in.mayBelongLocked(r)
-	}); r != nil {
+	showsRival := func(r *report.Report) bool {
+		isRecent := in.contacts[r.Address].heardAt > in.following.since // an earlier report may show the cluster that has ended since
+		return isRecent && in.showsRivalLocked(r) && in.mayBelongLocked(r)
+	}
+	if r := in.findReportLocked(showsRival); r != nil {
 		return r.Address
 	}
 	return ""
@@ -134,22 +151,27 @@ func (in *Instance) mayBeListedLocked(address string) bool {
 func (in *Instance) delistedLocked() []string {
 	return slices.DeleteFunc(in.list.Remembered(), func(address string) bool {
 		c := in.contacts[address]
-		return in.list.Has(address) || c != nil && c.err != nil && in.Uptime()-c.calledAt < in.times.Unit
+		hasJustFailed := c != nil && c.err != nil && in.Uptime()-c.calledAt < in.times.Unit
+		return in.list.Has(address) || hasJustFailed
 	})
 }
 
 // forgetDelistedLocked drops the addresses that have left the list, unless a cluster may still run there.
 func (in *Instance) forgetDelistedLocked() {
+	isRunning := in.hasLeaderLocked() && in.following.ran
 	memory := timing.OutageMemory
-	if f := &in.following; in.hasLeaderLocked() && f.ran {
+	if isRunning {
 		memory = timing.ListMemory
 	}
 	for _, address := range in.list.Remembered() {
 		namedAt, _ := in.list.NamedAt(address)
-		if in.list.AskedAt-namedAt <= memory || slices.Contains(in.sightings.Addresses(), address) {
+		wasNamedLately := in.list.AskedAt-namedAt <= memory
+		if wasNamedLately || slices.Contains(in.sightings.Addresses(), address) {
 			continue
 		}
-		if c := in.contacts[address]; memory == timing.ListMemory || c == nil || c.report == nil || in.Uptime()-c.heardAt > memory {
+		c := in.contacts[address]
+		hasReportedLately := c != nil && c.report != nil && in.Uptime()-c.heardAt <= memory
+		if isRunning || !hasReportedLately {
 			in.list.Forget(address)
 		}
 	}

@@ -17,54 +17,12 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 	in := l.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	c := in.following.cluster
 	s := plan.Situation{Self: l.hosted.id}
-	if !c.Is(l.hosted.cluster) {
+	if !in.following.cluster.Is(l.hosted.cluster) {
 		return s, false
 	}
-	leavingSince := make(map[uint64]time.Duration)
-	promotedAt := make(map[uint64]time.Duration)
-	for _, m := range c.Members {
-		info := l.describeLocked(m, health)
-		info.Ended = info.Ended || slices.ContainsFunc(memberships, func(group raft.Membership) bool { return group.Removed[m.ID] })
-		if info.Leaving {
-			leavingSince[m.ID] = cmp.Or(l.leavingSince[m.ID], in.Uptime())
-			info.Overdue = info.Overdue || in.Uptime()-leavingSince[m.ID] > in.times.Patience
-		}
-		if !m.Voting && (l.promotedAt[m.ID] != 0 || slices.ContainsFunc(memberships, func(group raft.Membership) bool { return group.IsVoter(m.ID) })) {
-			promotedAt[m.ID] = cmp.Or(l.promotedAt[m.ID], in.Uptime())
-			info.Silent = info.Silent || in.Uptime()-promotedAt[m.ID] > 2*in.silenceLimit() // it would block all later promotions
-		}
-		s.Members = append(s.Members, info)
-	}
-	l.leavingSince = leavingSince
-	l.promotedAt = promotedAt
-	s.HighestID = c.Members[len(c.Members)-1].ID
-	for id := range memberships[0].Removed {
-		s.HighestID = max(s.HighestID, id)
-	}
-	level := in.observed.level()
-	own := in.reportLocked()
-	isFollowable := mayFollow(own, in.list, true /* listsUs */) // by an instance with the same list
-	listsDiffer := false
-	for _, address := range in.list.Addresses {
-		r := in.reportFromLocked(address)
-		contact := in.contacts[address]
-		switch {
-		case slices.ContainsFunc(c.Members, func(m report.Member) bool { return m.Address == address }):
-		case r == nil:
-			s.Unasked = s.Unasked || contact == nil || contact.err == nil
-		case r.Available && r.Level >= level && r.Groups == in.cfg.Engine.Groups && (r.Follows(c) || r.Cluster == nil && r.List == own.List && isFollowable):
-			s.Candidates = append(s.Candidates, in.describeInstanceLocked(address))
-		case r.Available && r.Cluster == nil && r.List != own.List: // it adopts a single member only from the same list
-			listsDiffer = true
-		case r.Follows(c) && r.Replica != nil && !r.Leaving: // its removed replica is stopping, which a stalled disk can prevent
-			// A new leader may never have heard that it ran.
-			s.Unasked = s.Unasked || contact != nil && in.Uptime()-max(contact.runningAt, l.since) < 2*in.silenceLimit()
-		}
-	}
-	// New instances report only to the leader, so a follower does not notice that its list is behind.
-	s.StaleList = in.list.Err == nil && (in.list.MayBeBehind || in.list.AskedAt < l.since || listsDiffer || in.hasUnlistedCandidateLocked())
+	l.addMembersLocked(&s, memberships, health)
+	l.addCandidatesLocked(&s)
 	s.Classify()
 	if !s.IsUnsettled() {
 		l.settledAt = in.Uptime()
@@ -74,17 +32,100 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 	return s, true
 }
 
+// addMembersLocked describes the members in s, and notes since when they have been leaving or awaiting their promotion.
+func (l *leadership) addMembersLocked(s *plan.Situation, memberships []raft.Membership, health []locktype.ReplicaHealth) {
+	in := l.in
+	now := in.Uptime()
+	members := in.following.cluster.Members
+	leavingSince := make(map[uint64]time.Duration)
+	promotedAt := make(map[uint64]time.Duration)
+	for _, m := range members {
+		info := l.describeLocked(m, health)
+		isRemovedSomewhere := slices.ContainsFunc(memberships, func(group raft.Membership) bool { return group.Removed[m.ID] })
+		if isRemovedSomewhere {
+			info.Ended = true
+		}
+		if info.Leaving {
+			leavingSince[m.ID] = cmp.Or(l.leavingSince[m.ID], now)
+			if now-leavingSince[m.ID] > in.times.Patience {
+				info.Overdue = true
+			}
+		}
+		votesSomewhere := slices.ContainsFunc(memberships, func(group raft.Membership) bool { return group.IsVoter(m.ID) })
+		promotionHasBegun := l.promotedAt[m.ID] != 0 || votesSomewhere
+		if !m.Voting && promotionHasBegun {
+			promotedAt[m.ID] = cmp.Or(l.promotedAt[m.ID], now)
+			if now-promotedAt[m.ID] > 2*in.silenceLimit() { // it would block all later promotions
+				info.Silent = true
+			}
+		}
+		s.Members = append(s.Members, info)
+	}
+	l.leavingSince = leavingSince
+	l.promotedAt = promotedAt
+
+	s.HighestID = members[len(members)-1].ID
+	for id := range memberships[0].Removed {
+		s.HighestID = max(s.HighestID, id)
+	}
+}
+
+// addCandidatesLocked describes in s the instances that could host a replica, and whether there may be more in a moment.
+func (l *leadership) addCandidatesLocked(s *plan.Situation) {
+	in := l.in
+	c := in.following.cluster
+	own := in.reportLocked()
+	isFollowable := mayFollow(own, in.list, true /* listsUs */) // by an instance with the same list
+	listsDiffer := false
+	for _, address := range in.list.Addresses {
+		isMember := slices.ContainsFunc(c.Members, func(m report.Member) bool { return m.Address == address })
+		if isMember {
+			continue
+		}
+		contact := in.contacts[address]
+		r := in.reportFromLocked(address)
+		if r == nil {
+			if contact == nil || contact.err == nil {
+				s.Unasked = true
+			}
+			continue
+		}
+		canHost := r.Available && r.Level >= in.observed.level() && r.Groups == in.cfg.Engine.Groups
+		wouldFollow := r.Cluster == nil && r.List == own.List && isFollowable
+		needsSameList := r.Available && r.Cluster == nil && r.List != own.List // it adopts a single member only from the same list
+		stopsRemovedReplica := r.Follows(c) && r.Replica != nil && !r.Leaving
+		switch {
+		case canHost && (r.Follows(c) || wouldFollow):
+			s.Candidates = append(s.Candidates, l.describeInstanceLocked(address))
+		case needsSameList:
+			listsDiffer = true
+		case stopsRemovedReplica && contact != nil:
+			// A new leader may never have heard that the replica ran.
+			stoppingFor := in.Uptime() - max(contact.runningAt, l.since)
+			if stoppingFor < 2*in.silenceLimit() { // a stalled disk can keep it from stopping
+				s.Unasked = true
+			}
+		}
+	}
+	// New instances report only to the leader, so a follower does not notice that its list is behind.
+	wasReadAsFollower := in.list.AskedAt < l.since
+	mayBeBehind := in.list.MayBeBehind || wasReadAsFollower || listsDiffer || l.hasUnlistedCandidateLocked()
+	s.StaleList = in.list.Err == nil && mayBeBehind
+}
+
 // hasUnlistedCandidateLocked reports whether an available instance lists this one, but no answer has named it yet. Behind
 // a cache, even an answer that was requested after its report can lack it.
-func (in *Instance) hasUnlistedCandidateLocked() bool {
+func (l *leadership) hasUnlistedCandidateLocked() bool {
+	in := l.in
 	return in.findReportLocked(func(r *report.Report) bool {
 		isUnlisted := in.contacts[r.Address].listsUs && !in.list.WasNamed(r.Address)
-		return isUnlisted && r.Available && (r.Cluster == nil || r.Follows(in.following.cluster))
+		return isUnlisted && r.Available && !r.FollowsOtherThan(in.following.cluster)
 	}) != nil
 }
 
 // describeInstanceLocked describes the instance at address by its latest report, however old that is.
-func (in *Instance) describeInstanceLocked(address string) plan.InstanceInfo {
+func (l *leadership) describeInstanceLocked(address string) plan.InstanceInfo {
+	in := l.in
 	info := plan.InstanceInfo{Address: address}
 	r := in.reportFromLocked(address)
 	if c := in.contacts[address]; c != nil && c.report != nil {
@@ -105,7 +146,7 @@ func (in *Instance) describeInstanceLocked(address string) plan.InstanceInfo {
 // may not have heard from a healthy member yet, so silence counts only from the start of the leadership.
 func (l *leadership) describeLocked(m report.Member, health []locktype.ReplicaHealth) plan.InstanceInfo {
 	in := l.in
-	info := in.describeInstanceLocked(m.Address)
+	info := l.describeInstanceLocked(m.Address)
 	info.ID = m.ID
 	info.Voting = m.Voting
 	info.CaughtUp = m.Voting
@@ -136,7 +177,8 @@ func (l *leadership) describeLocked(m report.Member, health []locktype.ReplicaHe
 			silence = min(silence, in.Clock.Since(last))
 		}
 		info.Suspect = silence >= in.ElectionTimeout || !isHosted
-		info.Ended = silence >= in.ElectionTimeout && (hasLost || r == nil && !in.list.Has(m.Address))
+		hasLeftList := r == nil && !in.list.Has(m.Address)
+		info.Ended = silence >= in.ElectionTimeout && (hasLost || hasLeftList)
 	}
 	info.Silent = silence >= in.silenceLimit()
 	return info

@@ -65,7 +65,7 @@ func (in *Instance) staysListedObstacleLocked(p *resumption) string {
 
 	// The rest matters only if the option was set by mistake.
 	knowsOtherCluster := func(r *report.Report) bool {
-		followsOther := r.Cluster != nil && !r.Follows(p.Cluster)
+		followsOther := r.FollowsOtherThan(p.Cluster)
 		resumesOther := r.Recorded != "" && r.Recorded != p.Cluster.ID
 		return in.list.Has(r.Address) && (followsOther || resumesOther)
 	}

@@ -31,8 +31,8 @@ type Record struct {
 	Stamp  string `json:"stamp"` // see stampPaths
 
 	Age     time.Duration  `json:"age"`               // 0 after Shutdown
-	Crashes int            `json:"crashes,omitempty"` // see recentCrashesLocked
-	Keys    []string       `json:"keys,omitempty"`    // see Client.Keys
+	Crashes int            `json:"crashes,omitempty"` // see report.Report
+	Keys    []string       `json:"keys,omitempty"`    // see discovery.Client
 	Replica *ReplicaRecord `json:"replica,omitempty"`
 	Known   *KnownMembers  `json:"known,omitempty"`
 	Listing *Listing       `json:"listing,omitempty"`

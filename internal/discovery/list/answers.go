@@ -20,7 +20,9 @@ func replaces(a *report.SharedAnswer, answer, members []string) bool {
 	}
 	added := Without(a.Addresses, answer)
 	removed := Without(answer, a.Addresses)
-	return len(added) > 0 && len(Without(added, a.Added)) == 0 && len(Without(removed, Without(a.Removed, members))) == 0
+	cacheExplainsAdded := len(Without(added, a.Added)) == 0
+	mayDropRemoved := len(Without(removed, Without(a.Removed, members))) == 0
+	return len(added) > 0 && cacheExplainsAdded && mayDropRemoved
 }
 
 // lowestWith returns the answer with these addresses that is from the lowest address, or nil.
@@ -52,7 +54,8 @@ func (h *answerHistory) record(answer []string, askedAt, patience time.Duration)
 	hasNew := false
 	for _, address := range answer {
 		times := h.named[address]
-		if times != nil && times.ended != 0 && askedAt-times.ended > timing.MaxAnswerAge { // a sample, or a reused address
+		returnsTooLate := times != nil && times.ended != 0 && askedAt-times.ended > timing.MaxAnswerAge
+		if returnsTooLate { // a sample, or a reused address
 			h.consistentSince = askedAt
 			times = nil
 		}
@@ -73,7 +76,9 @@ func (h *answerHistory) record(answer []string, askedAt, patience time.Duration)
 		}
 	}
 	h.askedAt = askedAt
-	if hasNew || askedAt >= h.mixedUntil || askedAt-h.latestAt > patience || !h.mayPrecedeLatest(answer) {
+	answersAreInOrder := askedAt >= h.mixedUntil
+	latestHasExpired := askedAt-h.latestAt > patience
+	if hasNew || answersAreInOrder || latestHasExpired || !h.mayPrecedeLatest(answer) {
 		h.latest = answer
 		h.latestAt = askedAt
 	}
@@ -99,7 +104,8 @@ type listedTimes struct {
 func (l *List) Share(from string) *report.SharedAnswer {
 	h := &l.history
 	added := slices.DeleteFunc(slices.Clone(h.latest), h.isOld)
-	if h.askedAt-h.consistentSince < timing.SampleTime || len(added) == 0 || !slices.Contains(h.latest, from) {
+	mayBeSample := h.askedAt-h.consistentSince < timing.SampleTime
+	if mayBeSample || len(added) == 0 || !slices.Contains(h.latest, from) {
 		return nil
 	}
 	return &report.SharedAnswer{From: from, Addresses: h.latest, Added: added, Removed: Without(slices.Sorted(maps.Keys(h.named)), h.latest)}

@@ -36,8 +36,13 @@ type sighting struct {
 // hasDeparted reports whether l, which lacks the member, was made after the member was first listed. The member has
 // then ended, and l names whatever has succeeded it.
 func (s *sighting) hasDeparted(l *List) bool {
+	isShownByAnother := s.endedIn == l.Digest
+	cachesHaveExpired := l.AskedAt-s.since >= l.AnswerAge()
+	if isShownByAnother || cachesHaveExpired {
+		return true
+	}
 	isNewer := func(listed string) bool { return !slices.Contains(s.answer, listed) }
-	return s.endedIn == l.Digest || l.AskedAt-s.since >= l.AnswerAge() || s.answer != nil && slices.ContainsFunc(l.Addresses, isNewer)
+	return s.answer != nil && slices.ContainsFunc(l.Addresses, isNewer)
 }
 
 // Sightings has the members of each cluster that an instance has followed, until it sees a later cluster run. Forgetting
@@ -47,10 +52,13 @@ type Sightings map[memberKey]*sighting
 // SetMembers records the present members of c, given as addresses by replica ID.
 func (all Sightings) SetMembers(c *report.Cluster, members map[uint64]string, now time.Duration) {
 	maps.DeleteFunc(all, func(key memberKey, s *sighting) bool {
-		_, isMember := members[key.replica]
+		if key.cluster == c.ID {
+			_, isMember := members[key.replica]
+			return !isMember
+		}
 		// A founder that makes another proposal reports what became of its earlier ones.
-		isSuperseded := s.cluster.Version == 0 && c.Version == 0 && s.address == members[report.FounderID]
-		return key.cluster == c.ID && !isMember || key.cluster != c.ID && isSuperseded
+		bothAreProposals := s.cluster.Version == 0 && c.Version == 0
+		return bothAreProposals && s.address == members[report.FounderID]
 	})
 	for id, address := range members {
 		key := memberKey{c.ID, id}

@@ -17,6 +17,7 @@ const retirementAge = members.RememberedIDs / 2
 // MaxReplicas is the number of instances that host a replica, with or without a vote.
 const MaxReplicas = limits.MaxVoters
 
+// A StepKind says what a Step does.
 type StepKind int
 
 const (
@@ -57,16 +58,21 @@ func (s Situation) Classify() {
 	}
 	s.Members.markNewcomers(oldest)
 	s.Candidates.markNewcomers(oldest)
-	if first := &s.Members[0]; first.ID+retirementAge < s.HighestID && len(s.Staying()) == len(s.Members) {
+	first := &s.Members[0]
+	hasOldID := first.ID+retirementAge < s.HighestID
+	allStay := len(s.Staying()) == len(s.Members)
+	if hasOldID && allStay {
 		first.Leaving = s.Members[1:].Has(InstanceInfo.isProven)
 	}
 }
 
+// Staying returns the members that respond, and are not on their way out.
 func (s Situation) Staying() InstanceInfos { return s.Members.filter(InstanceInfo.stays) }
 
 // IsUnsettled reports whether the choice of voters may change in a moment.
 func (s Situation) IsUnsettled() bool {
-	return s.Unasked || len(s.invitations()) > 0 || s.Staying().Has(func(m InstanceInfo) bool { return !m.CaughtUp || m.Suspect })
+	awaitsMember := s.Staying().Has(func(m InstanceInfo) bool { return !m.CaughtUp || m.Suspect })
+	return s.Unasked || len(s.invitations()) > 0 || awaitsMember
 }
 
 // Steps returns the steps that are due, the most urgent first. The caller takes the first that succeeds, and plans again.
@@ -101,14 +107,14 @@ func (s Situation) invitations() []Step {
 func (s Situation) wantedVoters() InstanceInfos {
 	able := s.Staying().filter(func(m InstanceInfo) bool { return m.CaughtUp }).best(limits.MaxVoters)
 	voters := s.Members.filter(InstanceInfo.isVoter)
-	proven := len(able.filter(InstanceInfo.isProven))
-	absent := voters.filter(func(m InstanceInfo) bool { return m.Silent && !m.Ended && m.isProven() })
-	switch {
-	case len(absent) == 1 && len(voters)%2 == 1 && 2*proven > len(voters) && len(able) == len(voters)-1 && len(able.filter(InstanceInfo.isVoter)) == len(able):
-		return voters // dropping the silent one alone would not lower the quorum, and it may return
-	case len(able) == 0, slices.Concat(s.Staying(), s.Candidates).Has(func(m InstanceInfo) bool { return m.NeedsVote }):
+	if keepsSilentVoter(voters, able) {
+		return voters
+	}
+	allMustVote := slices.Concat(s.Staying(), s.Candidates).Has(func(m InstanceInfo) bool { return m.NeedsVote })
+	if len(able) == 0 || allMustVote {
 		return able
 	}
+	proven := len(able.filter(InstanceInfo.isProven))
 	quorum := min((len(able)+1)/2, max(proven, 1))
 	trusted := able.filter(InstanceInfo.isTrusted)
 	if keptQuorum := (min(len(trusted), s.RecentVoters) + 1) / 2; keptQuorum > quorum {
@@ -117,33 +123,59 @@ func (s Situation) wantedVoters() InstanceInfos {
 	return able[:2*quorum-1]
 }
 
+// keepsSilentVoter reports whether a silent voter should keep its vote. Dropping it alone would not lower the quorum, and
+// it may return.
+func keepsSilentVoter(voters, able InstanceInfos) bool {
+	absent := voters.filter(func(m InstanceInfo) bool { return m.Silent && !m.Ended && m.isProven() })
+	onlyOneIsAbsent := len(absent) == 1 && len(able) == len(voters)-1
+	hasOddVoters := len(voters)%2 == 1
+	provenAreQuorum := 2*len(able.filter(InstanceInfo.isProven)) > len(voters)
+	hasSubstitute := able.Has(func(m InstanceInfo) bool { return !m.Voting })
+	return onlyOneIsAbsent && hasOddVoters && provenAreQuorum && !hasSubstitute
+}
+
 // voteChanges returns the next steps toward the wanted voters. If the proven voters are a quorum before and after, they
 // are one throughout.
 func (s Situation) voteChanges() (steps []Step) {
 	voters := s.Members.filter(InstanceInfo.isVoter)
 	wanted := s.wantedVoters()
 	unwanted := voters.filter(func(m InstanceInfo) bool { return !m.Ended && !slices.Contains(wanted, m) })
-	silent := unwanted.filter(func(m InstanceInfo) bool { return m.Silent })
 	missing := wanted.filter(func(m InstanceInfo) bool { return !m.Voting && len(voters) < limits.MaxVoters })
-	isOverdue := unwanted.Has(func(m InstanceInfo) bool { return m.Overdue })
+	voterIsOverdue := unwanted.Has(func(m InstanceInfo) bool { return m.Overdue })
+
 	// Only a loss of votes, or of the proven quorum, is worth waiting for a better choice.
-	waits := s.IsUnsettled() && !s.Overdue && !isOverdue && (len(wanted) < len(voters) || !wanted.Has(InstanceInfo.isProven) || s.isUncertain(voters, wanted, missing))
+	mayImprove := s.IsUnsettled() && !s.Overdue && !voterIsOverdue
+	losesVotes := len(wanted) < len(voters)
+	mayLoseProvenQuorum := !wanted.Has(InstanceInfo.isProven) || s.isUncertain(voters, wanted, missing)
+	waits := mayImprove && (losesVotes || mayLoseProvenQuorum)
+
+	// A silent voter goes first, since the other voters may be needed for the quorum until then.
+	silent := unwanted.filter(func(m InstanceInfo) bool { return m.Silent })
+	removalLowersQuorum := len(voters)%2 == 0
+	if len(silent) > 0 && (!waits || removalLowersQuorum) {
+		return []Step{{StepRemove, silent[0].ID, silent[0].Address, "it does not respond"}}
+	}
+	if waits {
+		return nil
+	}
+
+	lastMemberLeaves := len(s.Members) == 1 && len(wanted) == 0
+	awaitsList := s.StaleList && !voterIsOverdue
+	if lastMemberLeaves && !s.IsUnsettled() && !awaitsList {
+		return []Step{{Kind: StepStop, ID: s.Self}}
+	}
+
 	provenAreQuorum := 2*len(voters.filter(InstanceInfo.isProven)) > len(voters)
 	retiresNewcomerFirst := provenAreQuorum && unwanted.Has(InstanceInfo.isNewcomer)
-	switch {
-	case len(silent) > 0 && (!waits || len(voters)%2 == 0): // first, since the others may be needed for the quorum until then
-		return []Step{{StepRemove, silent[0].ID, silent[0].Address, "it does not respond"}}
-	case waits:
-		return nil
-	case len(s.Members) == 1 && len(wanted) == 0 && !s.IsUnsettled() && (!s.StaleList || isOverdue):
-		return []Step{{Kind: StepStop, ID: s.Self}}
-	case len(missing) > 0 && (missing[0].isProven() || !retiresNewcomerFirst):
+	if len(missing) > 0 && (missing[0].isProven() || !retiresNewcomerFirst) {
 		steps = []Step{{Kind: StepPromote, ID: missing[0].ID, Address: missing[0].Address}}
-		if !isOverdue {
+		if !voterIsOverdue {
 			return steps
 		}
 	}
-	if len(unwanted) == 0 || len(voters) == 1 || voters.Has(func(m InstanceInfo) bool { return m.Retiring || m.Ended }) {
+
+	removalIsPending := voters.Has(func(m InstanceInfo) bool { return m.Retiring || m.Ended })
+	if len(unwanted) == 0 || len(voters) == 1 || removalIsPending {
 		return steps
 	}
 	return append(steps, s.retirement(unwanted)...)
@@ -182,7 +214,9 @@ func (s Situation) retirement(unwanted InstanceInfos) []Step {
 // Roles returns what the leader announces of its plan.
 func (s Situation) Roles() *report.Roles {
 	r := &report.Roles{Newcomers: s.Members.filter(InstanceInfo.isNewcomer).ids()}
-	if (s.Overdue || !s.IsUnsettled()) && !s.wantedVoters().Has(func(m InstanceInfo) bool { return !m.Voting }) {
+	isDecided := s.Overdue || !s.IsUnsettled()
+	promotionIsDue := s.wantedVoters().Has(func(m InstanceInfo) bool { return !m.Voting })
+	if isDecided && !promotionIsDue {
 		r.NonVoters = s.Staying().filter(func(m InstanceInfo) bool { return m.CaughtUp && !m.Voting }).ids()
 	}
 	return r

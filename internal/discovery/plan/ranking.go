@@ -38,12 +38,14 @@ func (m InstanceInfo) isNewcomer() bool { return m.newcomer }
 // isTrusted is false for a newcomer that has already crashed, since it probably runs a bad version.
 func (m InstanceInfo) isTrusted() bool { return m.isProven() || m.Crashes == 0 }
 
+// InstanceInfos is a list of members or candidates.
 type InstanceInfos []InstanceInfo
 
 func (all InstanceInfos) filter(match func(InstanceInfo) bool) InstanceInfos {
 	return slices.DeleteFunc(slices.Clone(all), func(m InstanceInfo) bool { return !match(m) })
 }
 
+// Has reports whether any of the instances matches.
 func (all InstanceInfos) Has(match func(InstanceInfo) bool) bool {
 	return slices.ContainsFunc(all, match)
 }

@@ -29,13 +29,17 @@ func (c *Cluster) Voters() map[uint64]string {
 // Is reports whether c and other come from the same founding. Either may be nil.
 func (c *Cluster) Is(other *Cluster) bool { return c != nil && other != nil && c.ID == other.ID }
 
+// HasMember reports whether a replica is a member, with or without a vote.
 func (c *Cluster) HasMember(id uint64) bool {
 	return slices.ContainsFunc(c.Members, func(m Member) bool { return m.ID == id })
 }
 
 // NewerThan reports whether c was founded after other. The ID breaks a tie.
 func (c *Cluster) NewerThan(other *Cluster) bool {
-	return c.Start > other.Start || c.Start == other.Start && c.ID > other.ID
+	if c.Start != other.Start {
+		return c.Start > other.Start
+	}
+	return c.ID > other.ID
 }
 
 // A Member is a replica of a cluster.

@@ -15,6 +15,7 @@ const (
 	MaxClientFrameBytes = 4 << 20
 )
 
+// Send writes v as one frame of JSON.
 func Send(s *peer.Stream, v any) error {
 	frame, err := json.Marshal(v)
 	if err != nil {
@@ -40,6 +41,7 @@ func ReceiveResponse(s *peer.Stream, request Message) (Message, error) {
 	return Receive[Message](s, MaxMessageBytes)
 }
 
+// Receive reads one frame of JSON, of at most limit bytes.
 func Receive[T any](s *peer.Stream, limit int) (m T, err error) {
 	s.SetReceiveLimit(limit)
 	frame, err := s.Receive()

@@ -23,7 +23,7 @@ type Report struct {
 	Resuming bool          `json:"resuming,omitempty"` // it has the replica of a former process, and waits for promises
 
 	// Release 21f55865 omits these too.
-	Crashes      int    `json:"crashes,omitempty"`       // see recentCrashesLocked
+	Crashes      int    `json:"crashes,omitempty"`       // how many of its processes in a row have ended without Shutdown
 	Recorded     string `json:"recorded,omitempty"`      // ID of the cluster whose replica it is resuming
 	WantsRestore bool   `json:"wants_restore,omitempty"` // it has a backup for the next cluster
 
@@ -59,10 +59,14 @@ type Report struct {
 	AgreedTime int64 `json:"agreed_time,omitempty"` // the time on which most clocks agree, if they do
 }
 
+// Name names the instance in a message.
 func (r *Report) Name() string { return r.Label.At(r.Address) }
 
 // Follows reports whether the instance follows c, which may be nil.
 func (r *Report) Follows(c *Cluster) bool { return c.Is(r.Cluster) }
+
+// FollowsOtherThan reports whether the instance follows a cluster, and that is not c. c may be nil.
+func (r *Report) FollowsOtherThan(c *Cluster) bool { return r.Cluster != nil && !r.Follows(c) }
 
 // Hosts reports whether the instance hosts the given replica of c.
 func (r *Report) Hosts(c *Cluster, replica uint64) bool {
@@ -75,6 +79,7 @@ func (r *Report) ChecksRivals() bool { return r.Clock != 0 }
 // NeedsVote reports whether the sender is of release 6691710f, which is ready only once it votes or five others do.
 func (r *Report) NeedsVote() bool { return r.Age == 0 }
 
+// HasQuorum reports whether the instance hosts a replica that is in contact with its leaders.
 func (r *Report) HasQuorum() bool { return r.Cluster != nil && r.Replica != nil && r.Replica.Quorum }
 
 // Running reports whether the instance's replica can grant locks.
@@ -96,6 +101,7 @@ type Roles struct {
 	Newcomers []uint64 `json:"newcomers,omitempty"`
 }
 
+// Equal reports whether other, which may be nil, has the same roles.
 func (r *Roles) Equal(other *Roles) bool {
 	return other != nil && slices.Equal(r.NonVoters, other.NonVoters) && slices.Equal(r.Newcomers, other.Newcomers)
 }
@@ -108,7 +114,7 @@ type RaftState struct {
 	Voters map[uint64]string `json:"voters,omitempty"` // of the first group, with their addresses
 }
 
-// A Sighting passes on a sighting.
+// A Sighting says how long a member has run, and which answer of Discover the member has got.
 type Sighting struct {
 	Age   time.Duration `json:"age"`
 	List  string        `json:"list,omitempty"`

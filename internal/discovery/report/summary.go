@@ -40,6 +40,7 @@ func (s *Summary) LowestToken() fencing.Token {
 	return slices.MinFunc(s.Groups, func(a, b locktype.GroupStatus) int { return cmp.Compare(a.Token, b.Token) }).Token
 }
 
+// Summarize returns the summary of a leader's status, which the caller must no longer use.
 func Summarize(s locktype.Status) *Summary {
 	sum := &Summary{ClusterID: s.ClusterID, Level: byte(s.Level), Health: s.Health, Errors: make(map[uint64]string), Groups: s.Groups}
 	for i, r := range s.Health.Replicas {
