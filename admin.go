@@ -199,7 +199,7 @@ func (a *Admin) Resize(ctx context.Context, name string, limit int) error {
 //
 // The error matches ErrClosed, or ctx's error if ctx ends first (see [ErrNoQuorum]).
 func (a *Admin) Members(ctx context.Context) ([]Member, error) {
-	return a.node.impl().ReplicaOrClient().Members(ctx)
+	return a.node.impl().Role().Members(ctx)
 }
 
 // CheckQuorum checks in parallel that each Raft group has a responsive quorum. It returns one result per group, in the

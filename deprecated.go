@@ -164,7 +164,7 @@ func (n *Node) Members(ctx context.Context) ([]Member, error) {
 	// Admin.Members sets neither field. Leader would make its results differ after an election although the membership
 	// is the same, and NoVote is only the former name of NonVoting.
 	members, err := n.Admin().Members(ctx)
-	leader := n.impl().ReplicaOrClient().Leader() // of the first Raft group, as far as this node knows
+	leader := n.impl().Role().Leader() // of the first Raft group, as far as this node knows
 	for i := range members {
 		m := &members[i]
 		m.Leader, m.NoVote = m.ID == leader, m.NonVoting

@@ -91,8 +91,7 @@ func (n *Node) Sessions(ctx context.Context) ([]SessionInfo, error) {
 // Clients returns the clients known to the cluster, sorted by client number. It is linearizable, except for the
 // information about links (the clients' connections to replicas). It returns the errors of [Node.Describe].
 func (n *Node) Clients(ctx context.Context) ([]ClientInfo, error) {
-	replicaOrClient := n.impl().ReplicaOrClient()
-	return replicaOrClient.Clients(ctx)
+	return n.impl().Role().Clients(ctx)
 }
 
 // Jobs returns the scheduled jobs (see [Node.ClaimTick]) whose names begin with prefix, sorted by name. It is

@@ -25,7 +25,7 @@ import (
 // A Node is safe for concurrent use. Stop it with [Node.Shutdown] or [Node.Close].
 type Node node.Node
 
-// impl returns the implementation. Its ReplicaOrClient method returns the part that differs between the kinds of
+// impl returns the implementation. Its Role method returns the part that differs between the kinds of
 // node. Its SessionManager also controls the node's lifetime.
 func (n *Node) impl() *node.Node { return (*node.Node)(n) }
 
@@ -57,7 +57,7 @@ func Open(opts Options) (*Node, error) {
 //
 // If ctx ends first, the error matches ctx's error (see [ErrNoQuorum]). If the node will never be ready, the error
 // gives the reason: ErrWiped, ErrMembers, ErrGroups, ErrRemoved, ErrFormat, ErrBackup, ErrOptions or ErrClosed.
-func (n *Node) Ready(ctx context.Context) error { return n.impl().ReplicaOrClient().Ready(ctx) }
+func (n *Node) Ready(ctx context.Context) error { return n.impl().Role().Ready(ctx) }
 
 // Acquire takes the named lock, waiting in arrival order until it is free. The hold belongs to the node's default
 // session. The caller must release it with [Hold.Release].
@@ -293,7 +293,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	}
 	// As in Detach, ignore the cancellation of ctx that the shutdown itself causes.
 	ctx = proc.RememberDeadline(ctx) // the handover of a slot limits its waits by it
-	return holdctx.IgnoreCause(ctx, ErrClosed, n.impl().ReplicaOrClient().Shutdown)
+	return holdctx.IgnoreCause(ctx, ErrClosed, n.impl().Role().Shutdown)
 }
 
 // Close stops the node immediately. Its holds are lost, its calls return ErrClosed, and all its goroutines have exited
@@ -303,4 +303,4 @@ func (n *Node) Shutdown(ctx context.Context) error {
 // Close is idempotent, and every call waits until the node has stopped. The node's callbacks may call Close. It does
 // not wait for callbacks, except up to a second for the Logger's handler. It does wait for a disk write in progress,
 // however long the write hangs.
-func (n *Node) Close() error { return n.impl().ReplicaOrClient().Close() }
+func (n *Node) Close() error { return n.impl().Role().Close() }

@@ -72,8 +72,8 @@ func (n *Node) FastTier() *fast.Tier { return n.fastTier }
 // Reader returns the interface for queries about the locks of both tiers.
 func (n *Node) Reader() protocol.Reader { return n.reader }
 
-// ReplicaOrClient returns the node's Replica, Client or Instance.
-func (n *Node) ReplicaOrClient() Role { return n.role }
+// Role returns the node's Replica, Client or Instance.
+func (n *Node) Role() Role { return n.role }
 
 // Replica returns the Replica that serves remote callers: the node's own, or the one that an instance hosts. For a client
 // it returns ErrNotReplica, or the reason why the client has failed.
