@@ -92,7 +92,7 @@ func Names(names []string) ([]string, error) {
 func RemoteTTL(ttl, limit time.Duration) error {
 	if limit > 0 && ttl > limit {
 		return fmt.Errorf("%v: must be at most %v for a remote client of instances (Options.Discover), "+
-			"since a cluster that they found anew may wait no longer for its locks", ttl, limit)
+			"because they may wait no longer for the client's locks when they bootstrap a new cluster", ttl, limit)
 	}
 	return nil
 }
