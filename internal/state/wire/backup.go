@@ -54,28 +54,20 @@ type BackupWriter struct {
 func NewBackupWriter(w io.Writer, h BackupHead) *BackupWriter {
 	b := &BackupWriter{w: w, sum: sha256.New()}
 	_, _ = b.Write(append([]byte(backupMagic), backupVersion))
-	b.block(func(w writer) {
-		w.array(3)
-		w.string(h.Cluster)
-		w.int(h.At)
-		w.uint(uint64(h.Groups))
-	})
+	b.block(h.Cluster, h.At, uint64(h.Groups))
 	return b
 }
 
-func (b *BackupWriter) block(f func(writer)) {
+// block writes a block that holds one record.
+func (b *BackupWriter) block(fields ...any) {
+	e := newEncoder(nil)
+	e.record(fields...)
 	blocks := blockWriter{w: b}
-	_, _ = blocks.Write(encode(nil, f)) // errors are sticky, and Close reports them
+	_, _ = blocks.Write(e.buf.Bytes()) // errors are sticky, and Close reports them
 }
 
 // Group starts the section of the next Raft group.
-func (b *BackupWriter) Group(g BackupGroup) {
-	b.block(func(w writer) {
-		w.array(2)
-		w.uint(g.Index)
-		w.uint(g.Term)
-	})
-}
+func (b *BackupWriter) Group(g BackupGroup) { b.block(g.Index, g.Term) }
 
 // Write writes p to the backup and updates the checksum. Callers use it for the current group's snapshot.
 func (b *BackupWriter) Write(p []byte) (int, error) {
@@ -121,16 +113,16 @@ func ReadBackup(src io.Reader) (*BackupReader, BackupHead, error) {
 		return nil, BackupHead{}, malformed("backup version 0")
 	}
 	var h BackupHead
-	err := b.block(func(r *reader) {
-		r.array(3, "backup head")
-		h.Cluster, h.At = r.text(maxClusterNameLen, "cluster"), r.int()
-		groups := r.uint()
-		if r.err == nil && (groups == 0 || groups > maxGroups) {
-			r.fail("%d groups", groups)
+	err := b.block(func(d decoder) {
+		d.array(3, "backup head")
+		h.Cluster = d.text(maxClusterNameLen, "cluster")
+		h.At = d.int()
+		groups := d.uint()
+		if groups == 0 || groups > maxGroups {
+			d.fail("%d groups", groups)
 		}
 		h.Groups = int(groups)
 	})
-	h.Cluster = string([]byte(h.Cluster)) // copy: the string aliases the block buffer
 	return b, h, err
 }
 
@@ -141,7 +133,7 @@ func (b *BackupReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (b *BackupReader) block(f func(*reader)) error {
+func (b *BackupReader) block(f func(decoder)) error {
 	blocks := blockReader{r: b}
 	p, err := blocks.next()
 	if errors.Is(err, io.EOF) {
@@ -151,7 +143,7 @@ func (b *BackupReader) block(f func(*reader)) error {
 		return err
 	}
 	r := &reader{buf: p}
-	f(r)
+	f(newDecoder(r))
 	if r.err == nil && r.remaining() > 0 {
 		r.fail("%d bytes after the block's content", r.remaining())
 	}
@@ -160,9 +152,9 @@ func (b *BackupReader) block(f func(*reader)) error {
 
 // Group reads the start of the next group's section. The caller must then read that group's entire snapshot from b.
 func (b *BackupReader) Group() (g BackupGroup, err error) {
-	err = b.block(func(r *reader) {
-		r.array(2, "backup group")
-		g.Index, g.Term = r.uint(), r.uint()
+	err = b.block(func(d decoder) {
+		d.array(2, "backup group")
+		g = BackupGroup{Index: d.uint(), Term: d.uint()}
 	})
 	return g, err
 }
