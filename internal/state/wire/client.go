@@ -54,23 +54,23 @@ func processFields(p *sessions.Process) int {
 
 // client reads the fields that only a client has. An old release (commit cee3eef) also wrote them for a replica with an
 // ID in the client range. It wrote zeros, whatever the format version of the snapshot.
-func (r *reader) client(p *sessions.Process, version byte) {
-	p.TTL = r.ttl()
+func (d decoder) client(p *sessions.Process, version byte) {
+	p.TTL = d.ttl()
 	switch {
 	case p.TTL == 0 && p.Epoch >= ServiceClientEpoch:
 		// This is a replica with an ID in the client range, and its epoch counts its starts. During its second run, the
 		// epoch equaled ServiceClientEpoch, so release cee3eef mistook it for a lock-service client and dropped its
 		// commands. The locks from those commands may be missing from the snapshots of all later epochs too.
-		r.fail("release cee3eef wrote this snapshot and may have left out the locks of replica %d, whose id is 2^32 or more: "+
+		d.fail("release cee3eef wrote this snapshot and may have left out the locks of replica %d, whose id is 2^32 or more: "+
 			"see cee3eef in CHANGELOG.md", p.Replica)
 	case p.TTL == 0:
-		if high, low := r.uint(), r.uint(); high != 0 || low != 0 {
-			r.fail("process %d.%d has a client key but no TTL", p.Replica, p.Epoch)
+		if high, low := d.uint(), d.uint(); high != 0 || low != 0 {
+			d.fail("process %d.%d has a client key but no TTL", p.Replica, p.Epoch)
 		}
 	case version < 6:
-		r.fail("process %d.%d is a client in version %d", p.Replica, p.Epoch, version)
+		d.fail("process %d.%d is a client in version %d", p.Replica, p.Epoch, version)
 	default:
-		p.Key = r.nonzeroID128() // the random value that identifies the client
+		p.Key = d.src.nonzeroID128() // the random value that identifies the client
 	}
 }
 

@@ -13,18 +13,18 @@ type ClientBinding struct {
 // clientBindingFields counts the client number and the three parts of a sessions.ID.
 const clientBindingFields = 4
 
-func (w writer) clientBindings(all []ClientBinding) {
-	writeList(w, all, clientBindingFields, func(b ClientBinding) {
-		w.uint(b.Client)
-		w.session(b.HostProcess)
-	})
+func (e encoder) clientBindings(all []ClientBinding) {
+	e.array(len(all))
+	for _, b := range all {
+		e.record(b.Client, b.HostProcess.Replica, b.HostProcess.Epoch, b.HostProcess.Seq)
+	}
 }
 
-func (r *reader) clientBindings() []ClientBinding {
-	return readList(r, maxListLen, clientBindingFields, "binding", func(prev *ClientBinding) ClientBinding {
-		b := ClientBinding{Client: r.uint(), HostProcess: r.session()}
+func (d decoder) clientBindings() []ClientBinding {
+	return decodeList(d, maxListLen, clientBindingFields, "binding", func(prev *ClientBinding) ClientBinding {
+		b := ClientBinding{Client: d.uint(), HostProcess: d.src.session()}
 		if prev != nil && b.Client <= prev.Client {
-			r.fail("binding of client %d out of order", b.Client)
+			d.fail("binding of client %d out of order", b.Client)
 		}
 		return b
 	})

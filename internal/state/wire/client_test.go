@@ -12,7 +12,7 @@ import (
 func TestSnapshotThatMayHaveDivergedIsRefused(t *testing.T) {
 	read := func(epoch uint64) error {
 		r := reader{buf: []byte{0, 0, 0}}
-		r.client(&sessions.Process{Replica: 5_000_000_000, Epoch: epoch}, 3)
+		newDecoder(&r).client(&sessions.Process{Replica: 5_000_000_000, Epoch: epoch}, 3)
 		return r.err
 	}
 	require.NoError(t, read(1))

@@ -36,6 +36,9 @@ func (e encoder) record(fields ...any) {
 	e.values(fields...)
 }
 
+// shared writes a record that log entries also contain, with the code that writes it there.
+func (e encoder) shared(write func(writer)) { e.buf.Write(encode(e.buf.AvailableBuffer(), write)) }
+
 // mustEncode panics on an error. Writes to a bytes.Buffer cannot fail, so the cause is a value of an unsupported type.
 func mustEncode(err error) {
 	if err != nil {
@@ -46,7 +49,8 @@ func mustEncode(err error) {
 // A decoder reads values with the msgpack library, and checks each length before memory is allocated for it. It decodes
 // no structs, because the library would allocate by the declared lengths, and would accept a map or nil for a record.
 //
-// A decoder shares the position and the sticky error of its source. So a caller can use the two in turns.
+// A decoder shares the position and the sticky error of its source. So a field that log entries also contain, such as
+// a lock name or a session ID, is read from src and has its rules in one place.
 type decoder struct {
 	lib *msgpack.Decoder
 	src *reader
@@ -79,6 +83,12 @@ func (d decoder) uint() uint64 {
 }
 
 func (d decoder) int() int64 { return int64(d.uint()) }
+
+func (d decoder) bool() bool {
+	v, err := d.lib.DecodeBool()
+	d.check(err, "bool")
+	return v
+}
 
 // array reads an array header and fails unless the length is want.
 func (d decoder) array(want int, what string) {
@@ -113,6 +123,20 @@ func (d decoder) text(limit int, what string) string {
 		return ""
 	}
 	return s
+}
+
+// decodeList reads at most limit records, each with the given number of fields. read reads the fields of one record. It
+// receives the previous record, or nil for the first, so that it can check the order. what names a record in errors.
+// The list grows with the records that are read, whatever length the input declares.
+func decodeList[T any](d decoder, limit, fields int, what string, read func(prev *T) T) (list []T) {
+	n := d.arrayLen(limit, what+"s")
+	var prev *T
+	for i := 0; i < n && d.ok(); i++ {
+		d.array(fields, what)
+		list = append(list, read(prev))
+		prev = &list[i]
+	}
+	return list
 }
 
 // A byteScanner lets the library read from a reader. It implements io.ByteScanner, because the library would otherwise

@@ -30,18 +30,21 @@ func (r *reader) nonzeroID128() (s [16]byte) {
 	return s
 }
 
-func (w writer) diskBindings(all []DiskBinding) {
-	writeList(w, all, diskBindingFields, func(b DiskBinding) {
-		w.uint(b.Replica)
-		w.id128(b.DiskID)
-	})
+func (e encoder) diskBindings(all []DiskBinding) {
+	e.array(len(all))
+	for _, b := range all {
+		e.array(diskBindingFields)
+		e.values(b.Replica)
+		e.shared(func(w writer) { w.id128(b.DiskID) })
+	}
 }
 
-func (r *reader) diskBindings() []DiskBinding {
-	return readList(r, MaxDiskBindings, diskBindingFields, "disk binding", func(prev *DiskBinding) DiskBinding {
-		b := DiskBinding{Replica: r.uint(), DiskID: r.nonzeroID128()}
-		if b.Replica == 0 || prev != nil && b.Replica <= prev.Replica {
-			r.fail("disk binding of replica %d: the ID is 0 or out of order", b.Replica)
+func (d decoder) diskBindings() []DiskBinding {
+	return decodeList(d, MaxDiskBindings, diskBindingFields, "disk binding", func(prev *DiskBinding) DiskBinding {
+		b := DiskBinding{Replica: d.uint(), DiskID: d.src.nonzeroID128()}
+		isOutOfOrder := prev != nil && b.Replica <= prev.Replica
+		if b.Replica == 0 || isOutOfOrder {
+			d.fail("disk binding of replica %d: the ID is 0 or out of order", b.Replica)
 		}
 		return b
 	})

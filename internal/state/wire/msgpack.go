@@ -298,15 +298,13 @@ func writeList[T any](w writer, list []T, fields int, write func(T)) {
 	}
 }
 
-// readList reads at most limit elements that writeList wrote. read reads the fields of one element. It receives the
-// previous element, or nil for the first, so that it can check the order. what names an element in errors.
-func readList[T any](r *reader, limit, fields int, what string, read func(prev *T) T) (list []T) {
+// readList reads at most limit elements that writeList wrote. read reads the fields of one element. what names an
+// element in errors.
+func readList[T any](r *reader, limit, fields int, what string, read func() T) (list []T) {
 	n := r.arrayLen(limit, what+"s")
-	var prev *T
 	for i := 0; i < n && r.err == nil; i++ {
 		r.array(fields, what)
-		list = append(list, read(prev))
-		prev = &list[i]
+		list = append(list, read())
 	}
 	return list
 }

@@ -32,31 +32,31 @@ func (w *ReplayWindow) bit(n uint64) (word *uint64, mask uint64) {
 	return &w.Bits[n%WindowSize/64], 1 << (n % 64)
 }
 
-func (w writer) replayWindow(x *ReplayWindow) {
+func (e encoder) replayWindow(x *ReplayWindow) {
 	if x == nil {
-		w.array(0)
+		e.array(0)
 		return
 	}
-	w.array(1 + len(x.Bits))
-	w.uint(x.Highest)
+	e.array(1 + len(x.Bits))
+	e.values(x.Highest)
 	for _, word := range x.Bits {
-		w.uint(word)
+		e.values(word)
 	}
 }
 
-func (r *reader) replayWindow() *ReplayWindow {
+func (d decoder) replayWindow() *ReplayWindow {
 	x := new(ReplayWindow)
 	const maxFields = 1 + len(x.Bits)
-	switch n := r.arrayLen(maxFields, "window" /* label for errors */); n {
+	switch n := d.arrayLen(maxFields, "window" /* label for errors */); n {
 	case 0:
 		return nil
 	case maxFields:
 	default:
-		r.fail("window with %d fields", n)
+		d.fail("window with %d fields", n)
 	}
-	x.Highest = r.uint()
+	x.Highest = d.uint()
 	for i := range x.Bits {
-		x.Bits[i] = r.uint()
+		x.Bits[i] = d.uint()
 	}
 	return x
 }

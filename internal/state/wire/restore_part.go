@@ -68,10 +68,10 @@ func (w writer) restorePart(p *RestorePart) {
 
 func (r *reader) restorePart() *RestorePart {
 	p := &RestorePart{Origin: r.origin(), Token: fencing.Token(r.uint())}
-	p.Ticks = readList(r, MaxJobs, 3, "tick", func(*JobRecord) JobRecord {
+	p.Ticks = readList(r, MaxJobs, 3, "tick", func() JobRecord {
 		return JobRecord{r.name(), r.int(), r.int()}
 	})
-	p.Delays = readList(r, MaxCommands, 2, "delay", func(*NamedDelay) NamedDelay {
+	p.Delays = readList(r, MaxCommands, 2, "delay", func() NamedDelay {
 		return NamedDelay{r.name(), r.duration()}
 	})
 	return p

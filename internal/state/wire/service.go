@@ -60,48 +60,45 @@ type ClaimTimeout struct {
 	Abandoned     bool   // the caller has disconnected
 }
 
-func (w writer) serviceSessions(all []ServiceSession) {
-	writeList(w, all, 4, func(s ServiceSession) {
-		w.uint(s.Client)
-		w.replayWindow(s.Used)
-		writeList(w, s.Lost, 3, func(x LostHold) {
-			w.string(x.Name)
-			w.uint(x.RequestSeq)
-			w.uint(uint64(x.Token))
-		})
-		writeList(w, s.Timeouts, 7, func(x ClaimTimeout) {
-			w.uint(x.RequestSeq)
-			w.string(x.Name)
-			w.uint(x.Renewal)
-			w.duration(x.Duration)
-			w.uint(x.Replica)
-			w.uint(x.Call)
-			w.bool(x.Abandoned)
-		})
-	})
+func (e encoder) serviceSessions(all []ServiceSession) {
+	e.array(len(all))
+	for _, s := range all {
+		e.array(4)
+		e.values(s.Client)
+		e.replayWindow(s.Used)
+		e.array(len(s.Lost))
+		for _, x := range s.Lost {
+			e.record(x.Name, x.RequestSeq, uint64(x.Token))
+		}
+		e.array(len(s.Timeouts))
+		for _, x := range s.Timeouts {
+			e.record(x.RequestSeq, x.Name, x.Renewal, millis(x.Duration), x.Replica, x.Call, x.Abandoned)
+		}
+	}
 }
 
-func (r *reader) serviceSessions() []ServiceSession {
-	return readList(r, maxListLen, 4, "service session", func(prev *ServiceSession) ServiceSession {
-		s := ServiceSession{Client: r.uint(), Used: r.replayWindow(), Lost: r.lostHolds(), Timeouts: r.claimTimeouts()}
+func (d decoder) serviceSessions() []ServiceSession {
+	return decodeList(d, maxListLen, 4, "service session", func(prev *ServiceSession) ServiceSession {
+		s := ServiceSession{Client: d.uint(), Used: d.replayWindow(), Lost: d.lostHolds(), Timeouts: d.claimTimeouts()}
 		if prev != nil && s.Client <= prev.Client {
-			r.fail("service session %d out of order", s.Client)
+			d.fail("service session %d out of order", s.Client)
 		}
 		return s
 	})
 }
 
-func (r *reader) lostHolds() []LostHold {
-	return readList(r, maxListLen, 3, "lost hold", func(*LostHold) LostHold {
-		return LostHold{Name: r.name(), RequestSeq: r.uint(), Token: fencing.Token(r.uint())}
+func (d decoder) lostHolds() []LostHold {
+	return decodeList(d, maxListLen, 3, "lost hold", func(*LostHold) LostHold {
+		return LostHold{Name: d.src.name(), RequestSeq: d.uint(), Token: fencing.Token(d.uint())}
 	})
 }
 
-func (r *reader) claimTimeouts() []ClaimTimeout {
-	return readList(r, maxListLen, 7, "claim timeout", func(prev *ClaimTimeout) ClaimTimeout {
-		t := ClaimTimeout{RequestSeq: r.uint(), Name: r.text(MaxName, "name"), Renewal: r.uint(), Duration: r.duration(), Replica: r.uint(), Call: r.uint(), Abandoned: r.bool()}
+func (d decoder) claimTimeouts() []ClaimTimeout {
+	return decodeList(d, maxListLen, 7, "claim timeout", func(prev *ClaimTimeout) ClaimTimeout {
+		t := ClaimTimeout{RequestSeq: d.uint(), Name: d.text(MaxName, "name"), Renewal: d.uint(), Duration: d.src.duration(),
+			Replica: d.uint(), Call: d.uint(), Abandoned: d.bool()}
 		if prev != nil && t.RequestSeq <= prev.RequestSeq {
-			r.fail("timeout of claim %d out of order", t.RequestSeq)
+			d.fail("timeout of claim %d out of order", t.RequestSeq)
 		}
 		return t
 	})

@@ -46,7 +46,10 @@ func AppendQueue(b []byte, q *queue.Queue) []byte {
 	})
 }
 
-func (w writer) duration(d time.Duration) { w.uint(uint64(d / time.Millisecond)) }
+func (w writer) duration(d time.Duration) { w.uint(millis(d)) }
+
+// millis returns the stored form of a duration.
+func millis(d time.Duration) uint64 { return uint64(d / time.Millisecond) }
 
 // claim writes a claim: a lock request, or its part for one name if it has several. A plain claim (exclusive, on one
 // name, without options) has a short form.
@@ -150,36 +153,9 @@ func ReadSnapshot(src io.Reader) (*SnapshotReader, SnapshotHead, error) {
 	s := &SnapshotReader{blocks: blockReader{r: src}, version: version[0],
 		parts: make(map[requestKey]*partialRequest), delayIDs: make(map[uint64]bool)}
 	s.r = newStreamReader(&s.blocks)
-	h := SnapshotHead{Registry: new(sessions.Registry), Level: max(s.version, BaseVersion)}
-	fields := headFields(s.version)
-	s.r.array(fields, "snapshot head")
-	h.Token = fencing.Token(s.r.uint())
-	s.r.registry(h.Registry, s.version)
-	h.Queues = int(min(s.r.uint(), 1<<40))
-	s.token, s.unread = h.Token, h.Queues
-	if fields > 3 {
-		h.Jobs = s.r.jobs()
-	}
-	if fields > 4 {
-		switch n := s.r.arrayLen(3, "origin"); n {
-		case 0:
-		case 3:
-			h.Origin = s.r.origin()
-		default:
-			s.r.fail("origin with %d fields", n)
-		}
-	}
-	if fields > 5 {
-		h.DiskBindings = s.r.diskBindings()
-	}
-	if fields > 6 {
-		s.r.array(2, "clients")
-		h.Clients = ClientCounters{Last: s.r.uint(), HighestRemoved: s.r.uint()}
-	}
-	if fields > 7 {
-		s.r.array(4, "identity")
-		h.Identity, h.ServiceSessions, h.ClientBindings = s.r.identity(), s.r.serviceSessions(), s.r.clientBindings()
-	}
+	h := newDecoder(&s.r).head(s.version)
+	s.token = h.Token
+	s.unread = h.Queues
 	if err := s.err(); err != nil {
 		return nil, SnapshotHead{}, err
 	}

@@ -54,125 +54,163 @@ func headFields(version byte) int {
 
 // AppendHead appends the encoding of h to b.
 func AppendHead(b []byte, h SnapshotHead) []byte {
-	return encode(b, func(w writer) {
-		w.array(headFields(max(h.Level, BaseVersion)))
-		w.uint(uint64(h.Token))
-		w.registry(h.Registry)
-		w.uint(uint64(h.Queues))
-		writeList(w, h.Jobs, 7, func(j Job) { // a session ID takes three fields
-			w.string(j.Name)
-			w.int(j.Tick)
-			w.session(j.By)
-			w.uint(j.Call)
-			w.int(j.At)
-		})
-		switch {
-		case h.Level < 3:
-		case h.Origin == (Origin{}):
-			w.array(0)
-		default:
-			w.array(3)
-			w.origin(h.Origin)
-		}
-		if h.Level >= 4 {
-			w.diskBindings(h.DiskBindings)
-		}
-		if h.Level >= 6 {
-			w.array(2)
-			w.uint(h.Clients.Last)
-			w.uint(h.Clients.HighestRemoved)
-		}
-		if h.Level >= 10 {
-			w.array(4) // holds only h.Identity: the cluster's ID and that of its parent, as two integers each
-			w.identity(h.Identity)
-			w.serviceSessions(h.ServiceSessions)
-			w.clientBindings(h.ClientBindings)
-		}
-	})
+	e := newEncoder(b)
+	e.array(headFields(max(h.Level, BaseVersion)))
+	e.values(uint64(h.Token))
+	e.registry(h.Registry)
+	e.values(uint64(h.Queues))
+	e.jobs(h.Jobs)
+	if h.Level >= 3 {
+		e.optionalOrigin(h.Origin)
+	}
+	if h.Level >= 4 {
+		e.diskBindings(h.DiskBindings)
+	}
+	if h.Level >= 6 {
+		e.record(h.Clients.Last, h.Clients.HighestRemoved)
+	}
+	if h.Level >= 10 {
+		e.array(4) // holds only h.Identity: the cluster's ID and that of its parent, as two integers each
+		e.shared(func(w writer) { w.identity(h.Identity) })
+		e.serviceSessions(h.ServiceSessions)
+		e.clientBindings(h.ClientBindings)
+	}
+	return e.buf.Bytes()
 }
 
-func (w writer) registry(registry *sessions.Registry) {
+// head reads what AppendHead wrote in the given version.
+func (d decoder) head(version byte) SnapshotHead {
+	h := SnapshotHead{Registry: new(sessions.Registry), Level: max(version, BaseVersion)}
+	d.array(headFields(version), "snapshot head")
+	h.Token = fencing.Token(d.uint())
+	d.registry(h.Registry, version)
+	h.Queues = int(min(d.uint(), 1<<40))
+	if version >= 2 {
+		h.Jobs = d.jobs()
+	}
+	if version >= 3 {
+		h.Origin = d.optionalOrigin()
+	}
+	if version >= 4 {
+		h.DiskBindings = d.diskBindings()
+	}
+	if version >= 6 {
+		d.array(2, "clients")
+		h.Clients = ClientCounters{Last: d.uint(), HighestRemoved: d.uint()}
+	}
+	if version >= 10 {
+		d.array(4, "identity")
+		h.Identity = d.src.identity()
+		h.ServiceSessions = d.serviceSessions()
+		h.ClientBindings = d.clientBindings()
+	}
+	return h
+}
+
+func (e encoder) optionalOrigin(o Origin) {
+	if o == (Origin{}) {
+		e.array(0)
+		return
+	}
+	e.array(3)
+	e.shared(func(w writer) { w.origin(o) })
+}
+
+func (d decoder) optionalOrigin() Origin {
+	n := d.arrayLen(3, "origin")
+	if n == 0 {
+		return Origin{}
+	}
+	if n != 3 {
+		d.fail("origin with %d fields", n)
+	}
+	return d.src.origin()
+}
+
+func (e encoder) registry(registry *sessions.Registry) {
 	n := 0
 	for range registry.Processes() {
 		n++
 	}
-	w.array(n)
+	e.array(n)
 	for p := range registry.Processes() {
-		w.array(processFields(p))
-		w.uint(p.Replica)
-		w.uint(p.Epoch)
-		w.uint(p.Renewal)
-		w.uint(p.Batch)
-		w.uint(p.Claimed) // number of the process's last lock request
-		w.array(p.Len())
+		e.array(processFields(p))
+		e.values(p.Replica, p.Epoch, p.Renewal, p.Batch, p.Claimed) // Claimed is the number of the last lock request
+		e.array(p.Len())
 		for s := range p.Sessions() {
-			w.array(4)
-			w.uint(s.ID.Seq)
-			w.uint(uint64(s.TTL / time.Millisecond))
-			w.string(s.Owner)
-			w.int(s.OpenedAt)
+			e.record(s.ID.Seq, millis(s.TTL), s.Owner, s.OpenedAt)
 		}
 		// Only a client has these fields. The ID alone does not show that p is a client: older software versions let an
 		// ordinary replica have an ID in the range of client numbers.
 		if IsEnrolledClient(p) {
-			w.duration(p.TTL)
-			w.id128(p.Key)
+			e.values(millis(p.TTL))
+			e.shared(func(w writer) { w.id128(p.Key) })
 		}
 	}
 }
 
-func (r *reader) registry(registry *sessions.Registry, version byte) {
-	n := r.arrayLen(maxListLen, "processes")
-	for i := 0; i < n && r.err == nil; i++ {
-		fields := r.arrayLen(clientFields, "process")
-		p := sessions.Process{Replica: r.uint(), Epoch: r.uint(), Renewal: r.uint(), Batch: r.uint(), Claimed: r.uint()}
+func (d decoder) registry(registry *sessions.Registry, version byte) {
+	n := d.arrayLen(maxListLen, "processes")
+	for i := 0; i < n && d.ok(); i++ {
+		fields := d.arrayLen(clientFields, "process")
+		p := sessions.Process{Replica: d.uint(), Epoch: d.uint(), Renewal: d.uint(), Batch: d.uint(), Claimed: d.uint()}
 		hasClientFields := fields == clientFields && sessions.IsClient(p.Replica)
-		if r.err == nil && (p.Replica == 0 || p.Epoch == 0 || fields != replicaFields && !hasClientFields) {
-			r.fail("process %d.%d with %d fields", p.Replica, p.Epoch, fields)
+		hasKnownForm := fields == replicaFields || hasClientFields
+		if p.Replica == 0 || p.Epoch == 0 || !hasKnownForm {
+			d.fail("process %d.%d with %d fields", p.Replica, p.Epoch, fields)
 		}
-		list := r.sessions(&p)
+		list := d.sessions(&p)
 		if hasClientFields {
-			r.client(&p, version)
+			d.client(&p, version)
 		}
-		if r.err == nil && !registry.Restore(p) {
-			r.fail("replica %d appears twice", p.Replica)
+		if d.ok() && !registry.Restore(p) {
+			d.fail("replica %d appears twice", p.Replica)
 		}
 		for _, s := range list {
-			if r.err == nil && registry.Session(s.ID) != nil {
-				r.fail("session %s appears twice", s.ID)
+			if d.ok() && registry.Session(s.ID) != nil {
+				d.fail("session %s appears twice", s.ID)
 			}
-			if r.err == nil {
+			if d.ok() {
 				registry.Open(s)
 			}
 		}
 	}
 }
 
-func (r *reader) sessions(p *sessions.Process) []sessions.Session {
-	return readList(r, maxListLen, 4, "session", func(*sessions.Session) sessions.Session {
-		s := sessions.Session{ID: sessions.ID{Replica: p.Replica, Epoch: p.Epoch, Seq: r.uint()}}
-		s.TTL, s.Owner, s.OpenedAt = r.ttl(), r.text(MaxOwner, "owner"), r.int()
+func (d decoder) sessions(p *sessions.Process) []sessions.Session {
+	return decodeList(d, maxListLen, 4, "session", func(*sessions.Session) sessions.Session {
+		s := sessions.Session{ID: sessions.ID{Replica: p.Replica, Epoch: p.Epoch, Seq: d.uint()}}
+		s.TTL = d.ttl()
+		s.Owner = d.text(MaxOwner, "owner")
+		s.OpenedAt = d.int()
 		return s
 	})
 }
 
-func (r *reader) jobs() []Job {
-	return readList(r, MaxJobs, 7, "job", func(prev *Job) Job {
-		j := Job{Name: r.name(), Tick: r.int(), By: r.session(), Call: r.uint(), At: r.int()}
+func (e encoder) jobs(all []Job) {
+	e.array(len(all))
+	for _, j := range all {
+		e.record(j.Name, j.Tick, j.By.Replica, j.By.Epoch, j.By.Seq, j.Call, j.At)
+	}
+}
+
+func (d decoder) jobs() []Job {
+	return decodeList(d, MaxJobs, 7, "job", func(prev *Job) Job {
+		j := Job{Name: d.src.name(), Tick: d.int(), By: d.src.session(), Call: d.uint(), At: d.int()}
 		if prev != nil && j.Name <= prev.Name {
-			r.fail("job %q out of order", j.Name)
+			d.fail("job %q out of order", j.Name)
 		}
-		if r.err == nil && (j.By.Replica == 0 || j.By.Epoch == 0 || j.By.Seq != 0) {
-			r.fail("job %q was claimed by %s, which is not a process ID", j.Name, j.By)
+		if d.ok() && (j.By.Replica == 0 || j.By.Epoch == 0 || j.By.Seq != 0) {
+			d.fail("job %q was claimed by %s, which is not a process ID", j.Name, j.By)
 		}
 		return j
 	})
 }
 
-func (r *reader) ttl() time.Duration {
-	ms := r.uint()
+func (d decoder) ttl() time.Duration {
+	ms := d.uint()
 	if ms > uint64(MaxTTL/time.Millisecond) {
-		r.fail("TTL of %d ms", ms)
+		d.fail("TTL of %d ms", ms)
 		return 0
 	}
 	return time.Duration(ms) * time.Millisecond

@@ -6,9 +6,14 @@
 // represent the value. A new field or operation raises the version, is appended, and never reuses a number. The format
 // has no maps, because their order would differ between replicas.
 //
-// The encoding is msgpack, written and read field by field without reflection. Every length is checked before memory is
-// allocated for it. Every replica decodes every entry, and vmihailenco/msgpack takes several times as long for that (see
-// docs/PERFORMANCE.md). So only the tests use that library, to check this codec.
+// The encoding is msgpack, written and read field by field. Every length is checked before memory is allocated for it.
+// There are two codecs, which write the same bytes:
+//
+//   - encoder and decoder (cold_codec.go) use vmihailenco/msgpack. They handle the headers of a backup and the head of
+//     a snapshot.
+//   - writer and reader (msgpack.go) are several times as fast (see docs/PERFORMANCE.md). They handle entries, which
+//     every replica decodes, and a snapshot's queues, of which there is one per lock. They also handle the fields
+//     that a snapshot's head has in common with entries.
 package wire
 
 import (
