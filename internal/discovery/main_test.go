@@ -3,10 +3,12 @@ package discovery
 import (
 	"testing"
 
+	"go.uber.org/goleak"
+
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 func TestMain(m *testing.M) {
 	testenv.TuneForBubbles()
-	m.Run()
+	goleak.VerifyTestMain(m)
 }

@@ -65,3 +65,19 @@ func TestSightingsKeepMembers(t *testing.T) {
 		})
 	}
 }
+
+func TestRecordedMemberKeepsItsAgeUntilItIsSeenAgain(t *testing.T) {
+	c, later := clusterOf(1, 1, 2), listOf(timing.MaxAnswerAge, 1)
+	recorded := Member{Cluster: c, ID: 2, Address: addr(2)}
+	all := make(Sightings)
+	all.AddRecorded(recorded)
+	require.Equal(t, []Member{recorded}, all.Members())
+	require.Empty(t, all.LikelyFounders())
+	require.NotEmpty(t, all.Obstacle(listOf(timing.MaxAnswerAge-1, 1), report.Label{}.At))
+	require.Empty(t, all.Obstacle(later, report.Label{}.At))
+
+	all.SetMembers(c, c.Voters(), time.Second)
+	all.AddRecorded(recorded)
+	require.NotEmpty(t, all.Obstacle(later, report.Label{}.At), "the member may have restarted since the record")
+	require.Len(t, all.LikelyFounders(), 1)
+}

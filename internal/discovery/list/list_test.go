@@ -75,3 +75,21 @@ func TestEmptyEntryOfTheListIsExplained(t *testing.T) {
 	_, err := Normalize([]string{addr(1), ""})
 	require.EqualError(t, err, "an address from Discover is empty: must be host:port")
 }
+
+func TestFailedLookupDropsOnlyALoneLoopbackAddress(t *testing.T) {
+	for _, tt := range []struct {
+		answer  []string
+		dropped bool
+	}{
+		{addrs(1), false},
+		{[]string{"127.0.0.1:7000"}, true},
+		{[]string{"127.0.0.1:7000", "127.0.0.1:7001"}, false},
+	} {
+		l := New(timing.MaxAnswerAge)
+		l.Record(tt.answer, nil, time.Second, time.Second)
+		require.False(t, l.HasDropped(tt.answer[0]), tt.answer)
+		require.True(t, l.HasDropped(addr(2)), tt.answer)
+		l.Record(nil, errors.New("no answer"), 2*time.Second, time.Second)
+		require.Equal(t, tt.dropped, l.HasDropped(tt.answer[0]), tt.answer)
+	}
+}
