@@ -59,7 +59,8 @@ func (in *Instance) checkPauseLocked() {
 func (in *Instance) hasOnlyVoteLocked() bool {
 	h := in.hosted
 	c := in.following.cluster
-	return h != nil && h.cluster.Is(c) && in.numVoters.Load() == 1 && c.Voters()[h.id] == in.address
+	hostsReplica := h != nil && h.cluster.Is(c)
+	return hostsReplica && in.numVoters.Load() == 1 && c.Voters()[h.id] == in.address
 }
 
 // isIsolatedLocked reports whether this instance has the only vote, reaches no other, and may have been dropped from the

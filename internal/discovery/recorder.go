@@ -100,7 +100,9 @@ func (in *Instance) writeRecord() error {
 	if in.leaving { // the next process may be a new version
 		r.Age = 0
 	}
-	isResuming := r.Replica != nil && (in.resuming != nil || in.hosted.reopening != nil || in.hosted.attempts > 0)
+	h := in.hosted
+	hasYetToWork := h != nil && (h.reopening != nil || h.attempts > 0)
+	isResuming := r.Replica != nil && (in.resuming != nil || hasYetToWork)
 	if !in.leaving || isResuming { // Shutdown mostly means that the pod is deleted
 		r.Listing = in.listing
 	}
@@ -141,7 +143,8 @@ func (in *Instance) replicaRecordLocked() *dir.ReplicaRecord {
 	}
 	h := in.hosted
 	f := &in.following
-	if h == nil || h.ctx.Err() != nil || !f.ran || !in.MayServe() {
+	replicaRuns := h != nil && h.ctx.Err() == nil
+	if !replicaRuns || !f.ran || !in.MayServe() {
 		return nil
 	}
 	r := &dir.ReplicaRecord{

@@ -29,7 +29,8 @@ func (h replicaLogHandler) Enabled(ctx context.Context, level slog.Level) bool {
 
 func (h replicaLogHandler) Handle(ctx context.Context, r slog.Record) error {
 	for a := range r.Attrs {
-		if id, ok := a.Value.Any().(uint64); ok && (a.Key == "replica" || a.Key == "peer" || a.Key == "to") && h.nameOf(id) != "" {
+		namesReplica := a.Key == "replica" || a.Key == "peer" || a.Key == "to"
+		if id, ok := a.Value.Any().(uint64); ok && namesReplica && h.nameOf(id) != "" {
 			r = r.Clone()
 			r.Add("instance", h.nameOf(id))
 			break

@@ -164,5 +164,6 @@ func accepts(listen, address string) bool {
 	ip, err := netip.ParseAddr(host)
 	_, listedErr := netip.ParseAddr(listedHost)
 	hasName := cmp.Or(err, listedErr) != nil // or Listen has no host
-	return port == listedPort && (hasName || ip.IsUnspecified() || host == listedHost)
+	acceptsHost := hasName || ip.IsUnspecified() || host == listedHost
+	return port == listedPort && acceptsHost
 }

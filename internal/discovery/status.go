@@ -170,12 +170,13 @@ func (in *Instance) tlsWarningLocked() string {
 		// Only an instance that tracks a rollout sends that plaintext. With Join, a guess would hide the step that ends an outage.
 		mayGuess := !in.rollout.needsOutcome(address) && !in.cfg.Engine.Join
 		mayBeInstance := mayGuess || in.rollout.outcomes[address] == outcomeMismatch
+		mayLackTLS := peer.MayLackTLS(err) && mayBeInstance
 		switch differs := peer.IsTLSMismatch(err) || t.RefusedForTLS(address); {
 		case differs && in.cfg.Engine.Certificates != nil:
 			return health.Advise("Options.TLS is set here, but not at "+in.nameOf(address), health.TLSAdvice)
 		case differs:
 			return health.Advise("Options.TLS is set at "+in.nameOf(address)+", but not here", health.TLSAdvice)
-		case peer.MayLackTLS(err) && mayBeInstance && suspicion == "" && !in.following.ran:
+		case mayLackTLS && suspicion == "" && !in.following.ran:
 			suspicion = health.Advise("Options.TLS is set here, and "+in.nameOf(address)+" closes the connection, as an instance without TLS may", health.TLSAdvice)
 		}
 	}
@@ -192,7 +193,8 @@ func (in *Instance) isAloneLocked() bool {
 	if in.leaving {
 		return false
 	}
-	return f.ran && f.leader == in.address && len(f.cluster.Members) == 1 && in.listsOnlyItselfLocked()
+	leads := f.ran && f.leader == in.address
+	return leads && len(f.cluster.Members) == 1 && in.listsOnlyItselfLocked()
 }
 
 func (in *Instance) listsOnlyItselfLocked() bool {
