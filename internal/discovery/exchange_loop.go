@@ -39,8 +39,8 @@ func (in *Instance) exchangeLoop() {
 		in.cfg.OnOutage(outage)
 		waiting.update(in, "not ready", reason)
 		resuming.update(in, "the replica of the former process cannot be resumed yet", resumeObstacle)
-		listProblem.update(in, "the list of instances is unusable", listWarning)
-		rival.update(in, "the list of instances leads to another cluster", rivalWarning)
+		listProblem.update(in, "the discovery list is unusable", listWarning)
+		rival.update(in, "the discovery list leads to another cluster", rivalWarning)
 		clock.update(in, "the clocks of the instances differ", clockWarning)
 	}
 }
