@@ -1,6 +1,15 @@
 // Package discovery keeps a Raft group alive among identical instances, the processes with Options.Discover. It reads
-// the list of instances, exchanges reports with them, founds a cluster when there is none, and decides which instances
-// host a replica. The program's locks go through a client, for which this package supplies the route.
+// the discovery list, exchanges reports with the other instances, founds a cluster when there is none, and starts and stops
+// the hosted replica. The program's locks go through a client, for which this package supplies the route.
+//
+// These parts can be read and tested without an instance:
+//
+//   - Package report has the messages between instances.
+//   - Package list keeps the answers of Discover, and tells what they prove.
+//   - Package dir manages an instance's directory, and its record for the next process.
+//   - Package plan chooses the voters.
+//   - Package timing has the durations.
+//   - Package internal/forward takes a call to the instance whose replica can serve it.
 //
 // An instance's age is the longest time that a process has run on its directory since the last Shutdown. It is proven if
 // that is a minute, or two thirds of the oldest instance's age. Otherwise it is a newcomer, which may be about to crash.

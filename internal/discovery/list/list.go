@@ -20,21 +20,23 @@ const sampleChanges = 3
 
 // A List is the last usable answer of Options.Discover, and what the earlier ones have shown. Its times are uptimes.
 type List struct {
-	Addresses   []string // canonical and sorted; never modified
-	Digest      string
-	Err         error // why the last answer was not usable
-	MayBeBehind bool  // an instance that the answer lacks has reported since
+	// Only the methods of List change these fields.
+	Addresses []string             // canonical and sorted; never modified
+	Digest    string               // of the addresses
+	AskedAt   time.Duration        // when the last usable answer was requested
+	Err       error                // why the last answer was not usable
+	Shared    *report.SharedAnswer // has the same addresses, or is nil
+	SharedBy  string               // the lowest address that is known to share such an answer, or ""
 
-	// When the first and the last of the consecutive answers with these addresses were requested. since is 0 after an error.
-	since, AskedAt time.Duration
-	changes        int                      // since the list was last settled
-	lastNamed      map[string]time.Duration // by address
-	rooted         map[string]bool          // the hosts of those addresses that were written with a trailing dot
+	// The caller sets MayBeBehind on a sign that the answer is out of date. The next answer clears it.
+	MayBeBehind bool
 
-	maxAge   time.Duration // see AnswerAge
-	history  answerHistory
-	Shared   *report.SharedAnswer // has the same addresses, or is nil
-	SharedBy string               // the lowest address that is known to share such an answer, or ""
+	since     time.Duration            // when the first of the consecutive answers with these addresses was requested; 0 after an error
+	changes   int                      // since the list was last settled
+	lastNamed map[string]time.Duration // by address
+	rooted    map[string]bool          // the hosts of those addresses that were written with a trailing dot
+	maxAge    time.Duration            // see AnswerAge
+	history   answerHistory
 }
 
 // New returns a list without an answer. Its answers may be out of date by answerAge.
