@@ -246,7 +246,7 @@ func (in *Instance) serve(s *peer.Stream) {
 			in.serveLink(request.Link, s)
 			return
 		case request.Call != nil:
-			in.serveCall(request.Call, s)
+			Forwarding(in).Serve(request.Call, s)
 			return
 		case request.Table:
 			_ = report.Send(s, report.Message{Rows: in.knownRows()}) // after a failure, the next receive fails too

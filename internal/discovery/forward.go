@@ -45,28 +45,26 @@ func (r *callResult) Unwrap() (all []error) {
 
 var errCallInterrupted = fmt.Errorf("%w: the replica that was asked has stopped or is unreachable, so the call may or may not have taken effect", errs.ErrNoQuorum)
 
-// Forward has the leader's replica carry out an administrative call, and copies its output to out. It waits for a
+// CallLeader has the leader's replica carry out an administrative call, and copies its output to out. It waits for a
 // leader, but sends the call only once.
-func (in *Instance) Forward(ctx context.Context, call json.RawMessage, out io.Writer) error {
+func (e *Endpoint) CallLeader(ctx context.Context, call json.RawMessage, out io.Writer) error {
 	for {
-		changed := in.Changed.Wait()
-		in.mu.Lock()
-		leader, own, reason := in.following.leader, in.address, in.waitReasonLocked()
-		found := in.hasLeaderLocked() && in.following.ran
-		in.mu.Unlock()
-		if found && leader == own {
-			return in.callHosted(ctx, call, out)
+		changed := e.Env.Changed.Wait()
+		leader := e.Router.Leader()
+		reason := leader.WaitReason
+		if leader.IsSelf {
+			return e.callHosted(ctx, call, out)
 		}
-		if found {
-			s, err := in.dial(ctx, leader)
+		if leader.Address != "" {
+			s, err := e.Router.Dial(ctx, leader.Address)
 			if err == nil {
 				defer s.Close()
-				return forward(ctx, s, call, out)
+				return sendCall(ctx, s, call, out)
 			}
 			reason, changed = err.Error(), nil // a failed dial waits in any case
 		}
-		if !in.Sleep(in.unit()/4, ctx.Done(), changed) {
-			return in.Err()
+		if !e.Env.Sleep(e.Unit/4, ctx.Done(), changed) {
+			return e.Env.Err()
 		}
 		if ctx.Err() != nil {
 			return errs.WithContext(fmt.Errorf("%w: %s", errs.ErrNoQuorum, reason), ctx.Err())
@@ -74,7 +72,7 @@ func (in *Instance) Forward(ctx context.Context, call json.RawMessage, out io.Wr
 	}
 }
 
-func forward(ctx context.Context, s *peer.Stream, call json.RawMessage, out io.Writer) error {
+func sendCall(ctx context.Context, s *peer.Stream, call json.RawMessage, out io.Writer) error {
 	defer context.AfterFunc(ctx, s.Close)()
 	s.SetReceiveLimit(report.MaxMessageBytes)
 	for err := report.Send(s, report.Message{Call: call}); err == nil; {
@@ -102,9 +100,9 @@ func forward(ctx context.Context, s *peer.Stream, call json.RawMessage, out io.W
 }
 
 // callHosted has the hosted replica carry out a call.
-func (in *Instance) callHosted(ctx context.Context, call json.RawMessage, out io.Writer) error {
-	r := in.Hosted()
-	if r == nil {
+func (e *Endpoint) callHosted(ctx context.Context, call json.RawMessage, out io.Writer) error {
+	r := e.Host.Replica()
+	if r == nil || !e.mayBeginCall(r) {
 		return errCallInterrupted
 	}
 	err := r.Call(ctx, call, out)
@@ -114,20 +112,20 @@ func (in *Instance) callHosted(ctx context.Context, call json.RawMessage, out io
 	return err
 }
 
-// serveCall carries out a call that another instance has forwarded. The call is canceled when the stream closes.
-func (in *Instance) serveCall(call json.RawMessage, s *peer.Stream) {
+// Serve carries out a call that another instance has forwarded. The call is canceled when the stream closes.
+func (e *Endpoint) Serve(call json.RawMessage, s *peer.Stream) {
 	if hello := new(serviceHello); json.Unmarshal(call, hello) == nil && hello.Method == methodServiceStream {
-		in.serveServiceStream(hello.Cluster, s)
+		e.serveServiceStream(hello.Cluster, s)
 		return
 	}
-	ctx, cancel := context.WithCancel(in.Ctx)
+	ctx, cancel := context.WithCancel(e.Env.Ctx)
 	hungUp := make(chan struct{})
 	go func() {
 		defer close(hungUp)
 		defer cancel()
 		_, _ = s.Receive()
 	}()
-	if sendResult(s, in.callHosted(ctx, call, outputWriter{s})) != nil {
+	if sendResult(s, e.callHosted(ctx, call, outputWriter{s})) != nil {
 		s.Close()
 	}
 	<-hungUp // closing first could discard the result

@@ -18,6 +18,6 @@ func TestForwardedOutputIsSplitIntoFrames(t *testing.T) {
 		_ = s.Send([]byte{frameResult, '{', '}'})
 	})
 	var out bytes.Buffer
-	require.NoError(t, forward(t.Context(), s, []byte("{}"), &out))
+	require.NoError(t, sendCall(t.Context(), s, []byte("{}"), &out))
 	require.Equal(t, size, out.Len())
 }

@@ -8,12 +8,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
@@ -27,11 +28,12 @@ const (
 )
 
 // A ServiceForwarder sends calls of the lock service to the voters. It stays with one voter while that answers, since
-// each replica counts quotas for itself. Instance.mu guards it.
+// each replica counts quotas for itself.
 type ServiceForwarder struct {
-	in       *Instance
-	order    *linkDialer
+	endpoint *Endpoint
 	changed  proc.Broadcast
+
+	mu       sync.Mutex             // guards the fields below; acquired before the mutexes of the Router and Env.Mu
 	voters   map[string]*voterState // by address
 	current  string
 	dialedAt time.Duration // uptime
@@ -45,14 +47,14 @@ type voterState struct {
 }
 
 // NewServiceForwarder returns a forwarder, which connects at its first call.
-func (in *Instance) NewServiceForwarder() *ServiceForwarder {
-	return &ServiceForwarder{in: in, order: newLinkDialer(in), voters: make(map[string]*voterState)}
+func (e *Endpoint) NewServiceForwarder() *ServiceForwarder {
+	return &ServiceForwarder{endpoint: e, voters: make(map[string]*voterState)}
 }
 
 // hedgeDelay is how long a dial or a hedged call has before another begins beside it. It ends neither.
-func (f *ServiceForwarder) hedgeDelay() time.Duration { return f.in.unit() / 2 }
+func (f *ServiceForwarder) hedgeDelay() time.Duration { return f.endpoint.Unit / 2 }
 
-// A serviceCall is the state that the attempts of one call share. Instance.mu guards it.
+// A serviceCall is the state that the attempts of one call share. ServiceForwarder.mu guards it.
 type serviceCall struct {
 	startedAt time.Duration // uptime
 	tried     []string
@@ -70,22 +72,22 @@ type serviceAttempt struct {
 func (f *ServiceForwarder) Forward(ctx context.Context, retry Retry, request func() (json.RawMessage, error)) (json.RawMessage, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	in, call, outcomes := f.in, &serviceCall{startedAt: f.in.Uptime()}, make(chan serviceAttempt)
+	env, call, outcomes := f.endpoint.Env, &serviceCall{startedAt: f.endpoint.Env.Uptime()}, make(chan serviceAttempt)
 	var failure error
 	for running, exhausted := 0, false; running > 0 || !exhausted; {
 		var hedge <-chan struct{}
 		if !exhausted {
 			running++
-			if !in.Go(func() {
+			if !env.Go(func() {
 				select {
 				case outcomes <- f.attempt(ctx, call, request):
 				case <-ctx.Done():
 				}
 			}) {
-				return nil, in.Err()
+				return nil, env.Err()
 			}
-			if retry == RetryHedged && running < plan.MaxReplicas {
-				timer, stop := in.Clock.WithTimeout(ctx, f.hedgeDelay())
+			if retry == RetryHedged && running < limits.MaxVoters {
+				timer, stop := env.Clock.WithTimeout(ctx, f.hedgeDelay())
 				defer stop()
 				hedge = timer.Done()
 			}
@@ -100,7 +102,7 @@ func (f *ServiceForwarder) Forward(ctx context.Context, retry Retry, request fun
 			case a.address == "":
 				failure, exhausted = cmp.Or(failure, a.err), true
 			default:
-				failure = fmt.Errorf("%w: the call was forwarded to %s, and may or may not have taken effect: %v", errs.ErrNoQuorum, f.in.nameOf(a.address), a.err)
+				failure = fmt.Errorf("%w: the call was forwarded to %s, and may or may not have taken effect: %v", errs.ErrNoQuorum, f.endpoint.Router.NameOf(a.address), a.err)
 				exhausted = exhausted || retry == RetryNever && !errors.Is(a.err, ErrNotServing)
 			}
 		}
@@ -124,8 +126,8 @@ func (f *ServiceForwarder) attempt(ctx context.Context, call *serviceCall, reque
 		return serviceAttempt{err: err}
 	}
 	response, err := s.call(ctx, body)
-	f.in.mu.Lock()
-	defer f.in.mu.Unlock()
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	if err == nil && call.tried[0] == f.current { // the present voter has answered, or this one has done better
 		f.current = s.address
 	}
@@ -136,14 +138,14 @@ func (f *ServiceForwarder) attempt(ctx context.Context, call *serviceCall, reque
 func (f *ServiceForwarder) awaitStream(ctx context.Context, call *serviceCall) (*serviceStream, error) {
 	for ctx.Err() == nil {
 		changed := f.changed.Wait()
-		f.in.mu.Lock()
+		f.mu.Lock()
 		s, err := f.chooseLocked(call)
-		f.in.mu.Unlock()
+		f.mu.Unlock()
 		if s != nil || err != nil {
 			return s, err
 		}
-		if !f.in.Sleep(f.hedgeDelay(), ctx.Done(), changed) {
-			return nil, f.in.Err()
+		if !f.endpoint.Env.Sleep(f.hedgeDelay(), ctx.Done(), changed) {
+			return nil, f.endpoint.Env.Err()
 		}
 	}
 	return nil, ctx.Err()
@@ -151,22 +153,24 @@ func (f *ServiceForwarder) awaitStream(ctx context.Context, call *serviceCall) (
 
 // chooseLocked is one step of awaitStream. It returns neither a stream nor an error while a dial is in progress.
 func (f *ServiceForwarder) chooseLocked(call *serviceCall) (*serviceStream, error) {
-	in := f.in
-	if !in.following.ran {
-		return nil, fmt.Errorf("%w: %s", errs.ErrNoQuorum, in.waitReasonLocked())
+	env := f.endpoint.Env
+	voters := f.endpoint.Router.Voters()
+	if !voters.HasRun {
+		return nil, fmt.Errorf("%w: %s", errs.ErrNoQuorum, voters.WaitReason)
 	}
-	voters := slices.Sorted(maps.Values(in.following.cluster.Voters()))
-	maps.DeleteFunc(f.voters, func(address string, v *voterState) bool { return v.err != nil && !slices.Contains(voters, address) })
+	maps.DeleteFunc(f.voters, func(address string, v *voterState) bool {
+		return v.err != nil && !slices.Contains(voters.Addresses, address)
+	})
 	var chosen *serviceStream
 	var undialed []string
 	isDialing, cause := false, "it knows no other"
-	for _, address := range voters {
+	for _, address := range voters.Addresses {
 		switch v := f.voters[address]; {
-		case address == in.address && in.hosted == nil, slices.Contains(call.tried, address):
+		case slices.Contains(call.tried, address):
 		case v == nil || v.err != nil && v.failedAt < call.startedAt-f.hedgeDelay():
 			undialed = append(undialed, address)
 		case v.err != nil:
-			cause = peer.Printable(fmt.Sprintf("%s: %v", in.nameOf(address), v.err))
+			cause = peer.Printable(fmt.Sprintf("%s: %v", f.endpoint.Router.NameOf(address), v.err))
 		case v.stream == nil:
 			isDialing = true
 		case chosen == nil || address == f.current:
@@ -178,36 +182,35 @@ func (f *ServiceForwarder) chooseLocked(call *serviceCall) (*serviceStream, erro
 		if call.tried = append(call.tried, chosen.address); len(call.tried) == 1 {
 			f.current = chosen.address
 		}
-	case len(undialed) > 0 && (!isDialing || in.Uptime()-f.dialedAt >= f.hedgeDelay()):
-		f.dialLocked(f.order.nextLocked(undialed))
+	case len(undialed) > 0 && (!isDialing || env.Uptime()-f.dialedAt >= f.hedgeDelay()):
+		f.dialLocked(f.endpoint.Router.NextToDial(undialed), voters)
 	case !isDialing:
 		return nil, fmt.Errorf("%w: this instance hosts no replica at present, and can forward the call to no voter: %s", errs.ErrNoQuorum, cause)
 	}
-	if chosen == nil && in.Uptime()-in.following.quorumAt >= in.silenceLimit() { // leaves the caller time to try another instance
-		return nil, fmt.Errorf("%w: %s", errs.ErrNoQuorum, in.waitReasonLocked())
+	if chosen == nil && voters.IsSilent { // leaves the caller time to try another instance
+		return nil, fmt.Errorf("%w: %s", errs.ErrNoQuorum, voters.WaitReason)
 	}
 	return chosen, nil
 }
 
 // dialLocked opens a stream in the background. It outlives the call that needs it, so that short deadlines on a slow
 // network still lead to a connection, and ends when the instance gives its cluster up.
-func (f *ServiceForwarder) dialLocked(address string) {
-	in, v := f.in, new(voterState)
-	ctx, clusterID := in.following.ctx, in.following.cluster.ID
-	f.voters[address], f.dialedAt = v, in.Uptime()
-	f.order.refreshLocked()
+func (f *ServiceForwarder) dialLocked(address string, voters Voters) {
+	env, v := f.endpoint.Env, new(voterState)
+	ctx, clusterID := voters.Lifetime, voters.ClusterID
+	f.voters[address], f.dialedAt = v, env.Uptime()
 	set := func(state voterState) {
-		in.mu.Lock()
-		defer in.mu.Unlock()
+		f.mu.Lock()
+		defer f.mu.Unlock()
 		*v = state
 		f.changed.Notify()
 	}
-	in.Go(func() {
-		s, err := in.openServiceStream(ctx, address, clusterID)
+	env.Go(func() {
+		s, err := f.endpoint.openServiceStream(ctx, address, clusterID)
 		if err == nil {
 			set(voterState{stream: s})
 			err = s.readResponses(ctx)
 		}
-		set(voterState{err: err, failedAt: in.Uptime()})
+		set(voterState{err: err, failedAt: env.Uptime()})
 	})
 }

@@ -42,8 +42,10 @@ func (f *fixture) forwarderTo(hostedCluster *report.Cluster, serve func(context.
 	defer in.mu.Unlock()
 	in.followLocked(clusterOf(1, 1, 1, 2, 3))
 	in.following.ran = true
-	return in.NewServiceForwarder()
+	return Forwarding(in.Instance).NewServiceForwarder()
 }
+
+func viewOf(f *ServiceForwarder) forwardingView { return f.endpoint.Router.(forwardingView) }
 
 func emptyRequest() (json.RawMessage, error) { return []byte("{}"), nil }
 
@@ -104,7 +106,7 @@ func TestForwarderChoosesAVoter(t *testing.T) {
 		l, err := f.hosts[5].Listen(":7000")
 		require.NoError(t, err)
 		older := peer.New(peer.Config{
-			Self: peer.Identity{Cluster: "test", ElectionTimeout: time.Second}, Listener: l, Logger: forwarder.in.Log,
+			Self: peer.Identity{Cluster: "test", ElectionTimeout: time.Second}, Listener: l, Logger: viewOf(forwarder).in.Log,
 			InstanceStream: func(s *peer.Stream) {
 				for _, err := s.Receive(); err == nil; _, err = s.Receive() {
 					_ = sendResult(s, errs.ErrFormat)
@@ -114,10 +116,10 @@ func TestForwarderChoosesAVoter(t *testing.T) {
 		defer func() { require.NoError(t, older.Close()) }()
 		older.Open()
 		forwardTo := func(voters ...int) error {
-			forwarder.in.mu.Lock()
-			forwarder.in.setClusterLocked(clusterOf(1, 1, voters...))
-			forwarder.order.lastDial[addr(1)] = 9 // so that it comes last
-			forwarder.in.mu.Unlock()
+			viewOf(forwarder).in.mu.Lock()
+			viewOf(forwarder).in.setClusterLocked(clusterOf(1, 1, voters...))
+			viewOf(forwarder).order.lastDial[addr(1)] = 9 // so that it comes last
+			viewOf(forwarder).in.mu.Unlock()
 			_, err := forwarder.Forward(t.Context(), RetryNever, emptyRequest)
 			return err
 		}
@@ -129,7 +131,7 @@ func TestForwarderChoosesAVoter(t *testing.T) {
 	})
 	runInBubble(t, "that is alive", func(t *testing.T, f *fixture) {
 		forwarder, start := f.forwarderTo(clusterOf(1, 1), succeed), time.Now()
-		forwarder.order.lastDial[addr(3)] = 9 // so that it comes last
+		viewOf(forwarder).order.lastDial[addr(3)] = 9 // so that it comes last
 		f.hosts[1].Crash()
 		f.hosts[2].Freeze(true)
 		_, err := forwarder.Forward(t.Context(), RetryNever, emptyRequest)

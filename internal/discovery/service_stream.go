@@ -49,13 +49,13 @@ type serviceStream struct {
 }
 
 // openServiceStream returns a stream once the instance at address has confirmed that it serves the cluster.
-func (in *Instance) openServiceStream(ctx context.Context, address, clusterID string) (*serviceStream, error) {
-	s, err := in.dial(ctx, address)
+func (e *Endpoint) openServiceStream(ctx context.Context, address, clusterID string) (*serviceStream, error) {
+	s, err := e.Router.Dial(ctx, address)
 	if err != nil {
 		return nil, err
 	}
 	hello, _ := json.Marshal(serviceHello{methodServiceStream, clusterID}) // cannot fail for this type
-	if err := forward(ctx, s, hello, io.Discard); err != nil {
+	if err := sendCall(ctx, s, hello, io.Discard); err != nil {
 		if s.Close(); errors.Is(err, errs.ErrFormat) {
 			return nil, errOlderVoter
 		}
@@ -132,17 +132,15 @@ func sendOrClose(s *peer.Stream, f serviceFrame) {
 }
 
 // serveServiceStream serves the calls on a stream until it closes, which cancels them, or the hosted replica stops.
-func (in *Instance) serveServiceStream(clusterID string, s *peer.Stream) {
-	in.mu.Lock()
-	h := in.hosted
-	serves := h != nil && h.cluster.ID == clusterID && h.replica != nil
-	in.mu.Unlock()
+func (e *Endpoint) serveServiceStream(clusterID string, s *peer.Stream) {
+	r := e.Host.Replica()
+	serves := r != nil && r.ClusterID == clusterID
 	if !serves || sendResult(s, nil) != nil {
 		return
 	}
 	var calls sync.WaitGroup
 	defer calls.Wait()
-	ctx, cancelAll := context.WithCancel(h.ctx)
+	ctx, cancelAll := context.WithCancel(r.Lifetime)
 	defer cancelAll()
 	context.AfterFunc(ctx, s.Close)
 	var cancels sync.Map // by ID
@@ -162,17 +160,17 @@ func (in *Instance) serveServiceStream(clusterID string, s *peer.Stream) {
 		calls.Go(func() {
 			defer cancels.Delete(f.ID)
 			defer cancel()
-			sendOrClose(s, in.serveServiceCall(callCtx, h, f))
+			sendOrClose(s, e.serveServiceCall(callCtx, r, f))
 		})
 	}
 }
 
-func (in *Instance) serveServiceCall(ctx context.Context, h *hosted, request serviceFrame) serviceFrame {
-	if h.links.Err() != nil || !in.MayServe() {
+func (e *Endpoint) serveServiceCall(ctx context.Context, r *HostedReplica, request serviceFrame) serviceFrame {
+	if !e.mayBeginCall(r) {
 		return serviceFrame{ID: request.ID, Error: "it is leaving, was paused or is isolated", Refused: true}
 	}
 	var out bytes.Buffer
-	err := h.replica.Call(ctx, request.Body, &out)
+	err := r.Call(ctx, request.Body, &out)
 	if err != nil {
 		return serviceFrame{ID: request.ID, Error: strings.TrimPrefix(err.Error(), ErrNotServing.Error()+": "), Refused: errors.Is(err, ErrNotServing)}
 	}

@@ -83,7 +83,7 @@ func (o forwardingOperator) Backup(ctx context.Context, w io.Writer) error {
 
 func (o forwardingOperator) forward(ctx context.Context, c forwardedCall, out io.Writer) error {
 	call, _ := json.Marshal(c) // cannot fail for this type
-	return o.discovery.Forward(ctx, call, out)
+	return discovery.Forwarding(o.discovery).CallLeader(ctx, call, out)
 }
 
 // Call carries out a forwardedCall. The sender has validated its arguments, but those that could harm the log or this

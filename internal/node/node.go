@@ -57,7 +57,7 @@ func newNode(m *session.Manager, fastTier *fast.Tier, reader protocol.Reader, tr
 	n := &Node{manager: m, fastTier: fastTier, reader: reader, tracer: tracer, role: r, warnings: new(addedWarnings),
 		jobs: new(NamedStats[locktype.JobStats]), elections: new(NamedStats[locktype.ElectionStats])}
 	if in, ok := r.(*Instance); ok {
-		n.forwarder = in.discovery.NewServiceForwarder()
+		n.forwarder = discovery.Forwarding(in.discovery).NewServiceForwarder()
 	}
 	m.SetRouter(n)
 	return n

@@ -1,0 +1,84 @@
+package discovery
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+)
+
+// Forwarding returns an endpoint for the forwarded calls of an instance. Each endpoint dials the voters in its own order.
+func Forwarding(in *Instance) *Endpoint {
+	view := forwardingView{in: in, order: newLinkDialer(in)}
+	return &Endpoint{Env: in.Env, Unit: in.unit(), Router: view, Host: view}
+}
+
+// A forwardingView is all that forwarding sees of an Instance. Its methods take Instance.mu, at times while the caller
+// holds the mutex of a forwarder. So no forwarder may be called with Instance.mu held.
+type forwardingView struct {
+	in    *Instance
+	order *linkDialer
+}
+
+func (v forwardingView) Leader() Leader {
+	in := v.in
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if !in.following.ran || !in.hasLeaderLocked() {
+		return Leader{WaitReason: in.waitReasonLocked()}
+	}
+	return Leader{Address: in.following.leader, IsSelf: in.following.leader == in.address}
+}
+
+func (v forwardingView) Voters() Voters {
+	in := v.in
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if !in.following.ran {
+		return Voters{WaitReason: in.waitReasonLocked()}
+	}
+	addresses := slices.Sorted(maps.Values(in.following.cluster.Voters()))
+	if in.hosted == nil {
+		addresses = slices.DeleteFunc(addresses, func(address string) bool { return address == in.address })
+	}
+	voters := Voters{
+		HasRun:    true,
+		ClusterID: in.following.cluster.ID,
+		Lifetime:  in.following.ctx,
+		Addresses: addresses,
+		IsSilent:  in.Uptime()-in.following.quorumAt >= in.silenceLimit(),
+	}
+	if voters.IsSilent {
+		voters.WaitReason = in.waitReasonLocked()
+	}
+	return voters
+}
+
+func (v forwardingView) NextToDial(addresses []string) string {
+	v.in.mu.Lock()
+	defer v.in.mu.Unlock()
+	next := v.order.nextLocked(addresses)
+	if v.in.following.cluster != nil { // the instance may have given its cluster up since Voters returned
+		v.order.refreshLocked()
+	}
+	return next
+}
+
+func (v forwardingView) Dial(ctx context.Context, address string) (*peer.Stream, error) {
+	return v.in.dial(ctx, address)
+}
+
+func (v forwardingView) NameOf(address string) string { return v.in.nameOf(address) }
+
+func (v forwardingView) Replica() *HostedReplica {
+	v.in.mu.Lock()
+	defer v.in.mu.Unlock()
+	h := v.in.hosted
+	if h == nil || h.replica == nil {
+		return nil
+	}
+	return &HostedReplica{ClusterID: h.cluster.ID, Lifetime: h.ctx, Serving: h.links, Call: h.replica.Call}
+}
+
+func (v forwardingView) MayServe() bool { return v.in.MayServe() }
