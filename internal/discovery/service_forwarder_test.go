@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -12,63 +11,32 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
-
-// A scriptedReplica answers a call with its request, unless serve fails.
-type scriptedReplica struct {
-	Replica
-	serve func(context.Context) error
-}
-
-func (r scriptedReplica) Call(ctx context.Context, call json.RawMessage, out io.Writer) error {
-	_, _ = out.Write(call)
-	return r.serve(ctx)
-}
-
-// forwarderTo returns the forwarder of an instance that follows the voters 1 to 3. Those host replicas of hostedCluster.
-func (f *fixture) forwarderTo(hostedCluster *report.Cluster, serve func(context.Context, *testInstance) error) *ServiceForwarder {
-	for n := 1; n <= 3; n++ {
-		voter := f.open(n)
-		voter.mu.Lock()
-		voter.hosted = &hosted{cluster: hostedCluster, ctx: voter.Ctx, links: voter.Ctx,
-			replica: scriptedReplica{serve: func(ctx context.Context) error { return serve(ctx, voter) }}}
-		voter.mu.Unlock()
-	}
-	in := f.open(4)
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.followLocked(clusterOf(1, 1, 1, 2, 3))
-	in.following.ran = true
-	return Forwarding(in.Instance).NewServiceForwarder()
-}
-
-func viewOf(f *ServiceForwarder) forwardingView { return f.endpoint.Router.(forwardingView) }
 
 func emptyRequest() (json.RawMessage, error) { return []byte("{}"), nil }
 
 func TestWhichForwardedCallsAreRepeated(t *testing.T) {
 	for name, c := range map[string]struct {
-		fault        func(context.Context, *testInstance) error // at the first voter
+		fault        func(context.Context, *fakeInstance) error // at the first voter
 		repeatedFrom Retry
 		otherwise    error
 	}{
-		"refuses": {func(context.Context, *testInstance) error { return ErrNotServing }, RetryNever, nil},
-		"stops":   {func(context.Context, *testInstance) error { return errs.ErrRemoved }, RetryAfterFailure, errs.ErrNoQuorum},
-		"disconnects": {func(ctx context.Context, voter *testInstance) error {
-			go voter.closeTransport()
+		"refuses": {func(context.Context, *fakeInstance) error { return ErrNotServing }, RetryNever, nil},
+		"stops":   {func(context.Context, *fakeInstance) error { return errs.ErrRemoved }, RetryAfterFailure, errs.ErrNoQuorum},
+		"disconnects": {func(ctx context.Context, voter *fakeInstance) error {
+			go func() { _ = voter.transport.Close() }()
 			<-ctx.Done()
 			return nil
 		}, RetryAfterFailure, errs.ErrNoQuorum},
-		"hangs": {func(ctx context.Context, _ *testInstance) error { <-ctx.Done(); return nil }, RetryHedged, context.DeadlineExceeded},
+		"hangs": {func(ctx context.Context, _ *fakeInstance) error { <-ctx.Done(); return nil }, RetryHedged, context.DeadlineExceeded},
 	} {
 		for retry := range RetryHedged + 1 {
-			runInBubble(t, fmt.Sprint(name, " ", retry), func(t *testing.T, f *fixture) {
+			runOnTestbed(t, fmt.Sprint(name, " ", retry), func(t *testing.T, b *testbed) {
 				var calls, ended atomic.Int32
-				var faulty atomic.Pointer[testInstance]
-				forwarder := f.forwarderTo(clusterOf(1, 1), func(ctx context.Context, voter *testInstance) error {
+				var faulty atomic.Pointer[fakeInstance]
+				forwarder := b.forwarderTo("ours", func(ctx context.Context, voter *fakeInstance) error {
 					calls.Add(1)
 					defer ended.Add(1)
 					if faulty.CompareAndSwap(nil, voter); faulty.Load() == voter {
@@ -96,44 +64,33 @@ func TestWhichForwardedCallsAreRepeated(t *testing.T) {
 }
 
 func TestForwarderChoosesAVoter(t *testing.T) {
-	succeed := func(context.Context, *testInstance) error { return nil }
-	runInBubble(t, "of its own cluster", func(t *testing.T, f *fixture) {
-		_, err := f.forwarderTo(clusterOf(2, 1), succeed).Forward(t.Context(), RetryHedged, emptyRequest)
+	succeed := func(context.Context, *fakeInstance) error { return nil }
+	runOnTestbed(t, "of its own cluster", func(t *testing.T, b *testbed) {
+		_, err := b.forwarderTo("theirs", succeed).Forward(t.Context(), RetryHedged, emptyRequest)
 		require.ErrorIs(t, err, errs.ErrNoQuorum)
 	})
-	runInBubble(t, "that knows the call", func(t *testing.T, f *fixture) {
-		forwarder := f.forwarderTo(clusterOf(1, 1), succeed)
-		l, err := f.hosts[5].Listen(":7000")
-		require.NoError(t, err)
-		older := peer.New(peer.Config{
-			Self: peer.Identity{Cluster: "test", ElectionTimeout: time.Second}, Listener: l, Logger: viewOf(forwarder).in.Log,
-			InstanceStream: func(s *peer.Stream) {
-				for _, err := s.Receive(); err == nil; _, err = s.Receive() {
-					_ = sendResult(s, errs.ErrFormat)
-				}
-			},
+	runOnTestbed(t, "that knows the call", func(t *testing.T, b *testbed) {
+		forwarder := b.forwarderTo("ours", succeed)
+		b.open(5, func(_ *fakeInstance, s *peer.Stream) { // an older release
+			for _, err := s.Receive(); err == nil; _, err = s.Receive() {
+				_ = sendResult(s, errs.ErrFormat)
+			}
 		})
-		defer func() { require.NoError(t, older.Close()) }()
-		older.Open()
 		forwardTo := func(voters ...int) error {
-			viewOf(forwarder).in.mu.Lock()
-			viewOf(forwarder).in.setClusterLocked(clusterOf(1, 1, voters...))
-			viewOf(forwarder).order.lastDial[addr(1)] = 9 // so that it comes last
-			viewOf(forwarder).in.mu.Unlock()
+			b.sender.setVoters(voters...)
 			_, err := forwarder.Forward(t.Context(), RetryNever, emptyRequest)
 			return err
 		}
-		err = forwardTo(5)
+		err := forwardTo(5)
 		require.ErrorIs(t, err, errs.ErrNoQuorum)
 		require.ErrorContains(t, err, "upgrade it")
 		time.Sleep(time.Second) // so that it is dialed again
-		require.NoError(t, forwardTo(1, 5))
+		require.NoError(t, forwardTo(5, 1))
 	})
-	runInBubble(t, "that is alive", func(t *testing.T, f *fixture) {
-		forwarder, start := f.forwarderTo(clusterOf(1, 1), succeed), time.Now()
-		viewOf(forwarder).order.lastDial[addr(3)] = 9 // so that it comes last
-		f.hosts[1].Crash()
-		f.hosts[2].Freeze(true)
+	runOnTestbed(t, "that is alive", func(t *testing.T, b *testbed) {
+		forwarder, start := b.forwarderTo("ours", succeed), time.Now()
+		b.hosts[1].machine.Crash()
+		b.hosts[2].machine.Freeze(true)
 		_, err := forwarder.Forward(t.Context(), RetryNever, emptyRequest)
 		require.NoError(t, err)
 		require.Less(t, time.Since(start), 3*forwarder.hedgeDelay())
