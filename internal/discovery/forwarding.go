@@ -6,12 +6,13 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/forward"
 )
 
 // Forwarding returns an endpoint for the forwarded calls of an instance. Each endpoint dials the voters in its own order.
-func Forwarding(in *Instance) *Endpoint {
+func Forwarding(in *Instance) *forward.Endpoint {
 	view := forwardingView{in: in, order: newLinkDialer(in)}
-	return &Endpoint{Env: in.Env, Unit: in.unit(), Router: view, Host: view}
+	return &forward.Endpoint{Env: in.Env, Unit: in.unit(), Router: view, Host: view}
 }
 
 // A forwardingView is all that forwarding sees of an Instance. Its methods take Instance.mu, at times while the caller
@@ -21,28 +22,28 @@ type forwardingView struct {
 	order *linkDialer
 }
 
-func (v forwardingView) Leader() Leader {
+func (v forwardingView) Leader() forward.Leader {
 	in := v.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if !in.following.ran || !in.hasLeaderLocked() {
-		return Leader{WaitReason: in.waitReasonLocked()}
+		return forward.Leader{WaitReason: in.waitReasonLocked()}
 	}
-	return Leader{Address: in.following.leader, IsSelf: in.following.leader == in.address}
+	return forward.Leader{Address: in.following.leader, IsSelf: in.following.leader == in.address}
 }
 
-func (v forwardingView) Voters() Voters {
+func (v forwardingView) Voters() forward.Voters {
 	in := v.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if !in.following.ran {
-		return Voters{WaitReason: in.waitReasonLocked()}
+		return forward.Voters{WaitReason: in.waitReasonLocked()}
 	}
 	addresses := slices.Sorted(maps.Values(in.following.cluster.Voters()))
 	if in.hosted == nil {
 		addresses = slices.DeleteFunc(addresses, func(address string) bool { return address == in.address })
 	}
-	voters := Voters{
+	voters := forward.Voters{
 		HasRun:    true,
 		ClusterID: in.following.cluster.ID,
 		Lifetime:  in.following.ctx,
@@ -71,14 +72,14 @@ func (v forwardingView) Dial(ctx context.Context, address string) (*peer.Stream,
 
 func (v forwardingView) NameOf(address string) string { return v.in.nameOf(address) }
 
-func (v forwardingView) Replica() *HostedReplica {
+func (v forwardingView) Replica() *forward.HostedReplica {
 	v.in.mu.Lock()
 	defer v.in.mu.Unlock()
 	h := v.in.hosted
 	if h == nil || h.replica == nil {
 		return nil
 	}
-	return &HostedReplica{ClusterID: h.cluster.ID, Lifetime: h.ctx, Serving: h.links, Call: h.replica.Call}
+	return &forward.HostedReplica{ClusterID: h.cluster.ID, Lifetime: h.ctx, Serving: h.links, Call: h.replica.Call}
 }
 
 func (v forwardingView) MayServe() bool { return v.in.MayServe() }

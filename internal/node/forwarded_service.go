@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/discovery"
+	"github.com/quorumlock/quorumlock/internal/forward"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/session"
@@ -109,7 +109,7 @@ func (h *hostedReplica) serveForwarded(ctx context.Context, q *serviceRequest, o
 	ctx, cancel := h.Monitor.WithQuorum(ctx)
 	defer cancel()
 	if err := context.Cause(ctx); err != nil {
-		return fmt.Errorf("%w: %w", discovery.ErrNotServing, err)
+		return fmt.Errorf("%w: %w", forward.ErrNotServing, err)
 	}
 	caller := &link.Caller{Name: string(q.CallerName), Host: q.CallerHost, MaxClients: q.MaxClients, Quotas: q.Quotas}
 	r, err := q.run(ctx, guardedService{h.Service.HostingForwarded(caller, q.Age), h.mayServe})
@@ -121,7 +121,7 @@ func (h *hostedReplica) serveForwarded(ctx context.Context, q *serviceRequest, o
 		return errors.New("its replica has stopped")
 	case errors.Is(err, errLeaseWithheld):
 		return errors.New("it was paused or isolated during the call")
-	case errors.Is(err, discovery.ErrNotServing):
+	case errors.Is(err, forward.ErrNotServing):
 		return err
 	default:
 		r.Error = newServiceError(err)
@@ -152,7 +152,7 @@ func (q *serviceRequest) run(ctx context.Context, service link.NumberedHosting) 
 	case opRelease:
 		err = service.ReleaseClaim(ctx, q.Session, q.Claim, q.Token)
 	default:
-		err = fmt.Errorf("%w: it is of an older version, which does not know the call %.64q: upgrade it", discovery.ErrNotServing, q.Op)
+		err = fmt.Errorf("%w: it is of an older version, which does not know the call %.64q: upgrade it", forward.ErrNotServing, q.Op)
 	}
 	return r, err
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/discovery"
+	"github.com/quorumlock/quorumlock/internal/forward"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
@@ -24,27 +24,27 @@ type forwardingService struct {
 }
 
 func (s forwardingService) Open(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
-	r, err := s.forward(ctx, discovery.RetryAfterFailure, serviceRequest{Op: opOpen, Owner: owner, TTL: ttl})
+	r, err := s.forward(ctx, forward.RetryAfterFailure, serviceRequest{Op: opOpen, Owner: owner, TTL: ttl})
 	return r.Session, r.Lease, err
 }
 
 func (s forwardingService) OpenNumbered(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
-	r, err := s.forward(ctx, discovery.RetryAfterFailure, serviceRequest{Op: opOpenNumbered, Owner: owner, TTL: ttl})
+	r, err := s.forward(ctx, forward.RetryAfterFailure, serviceRequest{Op: opOpenNumbered, Owner: owner, TTL: ttl})
 	return r.Session, r.Lease, err
 }
 
 func (s forwardingService) KeepAlive(ctx context.Context, id string) (time.Duration, error) {
-	r, err := s.forward(ctx, discovery.RetryHedged, serviceRequest{Op: opKeepAlive, Session: id})
+	r, err := s.forward(ctx, forward.RetryHedged, serviceRequest{Op: opKeepAlive, Session: id})
 	return r.Lease, err
 }
 
 func (s forwardingService) Renew(ctx context.Context, id string) (time.Duration, []link.Claim, error) {
-	r, err := s.forward(ctx, discovery.RetryHedged, serviceRequest{Op: opRenew, Session: id})
+	r, err := s.forward(ctx, forward.RetryHedged, serviceRequest{Op: opRenew, Session: id})
 	return r.Lease, r.Lost, err
 }
 
 func (s forwardingService) Close(ctx context.Context, id string) error {
-	_, err := s.forward(ctx, discovery.RetryAfterFailure, serviceRequest{Op: opClose, Session: id})
+	_, err := s.forward(ctx, forward.RetryAfterFailure, serviceRequest{Op: opClose, Session: id})
 	return err
 }
 
@@ -58,7 +58,7 @@ func (s forwardingService) AcquireClaim(ctx context.Context, id string, c link.C
 		return link.Grant{}, err
 	}
 	o := &args.Options
-	r, err := s.forward(ctx, discovery.RetryAfterFailure, serviceRequest{
+	r, err := s.forward(ctx, forward.RetryAfterFailure, serviceRequest{
 		Op: opAcquire, Session: id, Claim: c, Wait: wait,
 		Mode: o.Mode, Permits: o.Permits, Limit: o.Limit, MaxQueue: o.MaxQueue, Delay: o.Delay, Value: o.Value,
 	})
@@ -73,7 +73,7 @@ func (s forwardingService) ReleaseClaim(ctx context.Context, id string, c link.C
 	if err := check.ContextAndName(ctx, c.Name); err != nil {
 		return err
 	}
-	_, err := s.forward(ctx, discovery.RetryNever, serviceRequest{Op: opRelease, Session: id, Claim: c, Token: token})
+	_, err := s.forward(ctx, forward.RetryNever, serviceRequest{Op: opRelease, Session: id, Claim: c, Token: token})
 	return err
 }
 
@@ -82,7 +82,7 @@ func (s forwardingService) Page(ctx context.Context, prefix, after string) (any,
 	return lockservice.Page(ctx, s.node.reader, prefix, after)
 }
 
-func (s forwardingService) forward(ctx context.Context, retry discovery.Retry, request serviceRequest) (r serviceResponse, err error) {
+func (s forwardingService) forward(ctx context.Context, retry forward.Retry, request serviceRequest) (r serviceResponse, err error) {
 	request.CallerName, request.CallerHost, request.MaxClients = []byte(s.caller.Name), s.caller.Host, s.caller.MaxClients
 	request.Quotas, _ = s.caller.Quotas.([]locktype.Quota)
 	arrived := s.node.manager.LeaseClock()

@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery"
 	"github.com/quorumlock/quorumlock/internal/fast"
+	"github.com/quorumlock/quorumlock/internal/forward"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -29,7 +30,7 @@ type Node struct {
 	role     Role
 	warnings *addedWarnings
 
-	forwarder *discovery.ServiceForwarder // set for an instance
+	forwarder *forward.ServiceForwarder // set for an instance
 
 	jobs      *NamedStats[locktype.JobStats]
 	elections *NamedStats[locktype.ElectionStats]
