@@ -17,6 +17,10 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
+// methodService is the method of the calls that carry a serviceRequest, under the key "service".
+const methodService = "lock_service"
+
+// The operations of a serviceRequest.
 const (
 	opOpen         = "open"
 	opOpenNumbered = "open_numbered"
@@ -52,6 +56,7 @@ type serviceRequest struct {
 	Value    string        `json:"value,omitzero"`
 }
 
+// A serviceResponse is the result of a serviceRequest that a replica has carried out.
 type serviceResponse struct {
 	Session string        `json:"session,omitzero"`
 	Lease   time.Duration `json:"lease,omitzero"`
@@ -104,22 +109,34 @@ func (e *serviceError) Unwrap() (all []error) {
 	return all
 }
 
-// serveForwarded writes the response to q. It returns an error instead if another replica might do better.
-func (h *hostedReplica) serveForwarded(ctx context.Context, q *serviceRequest, out io.Writer) error {
-	ctx, cancel := h.Monitor.WithQuorum(ctx)
+// A LockService serves forwarded requests with the lock service of a hosted replica.
+type LockService struct {
+	// WithQuorum derives a context that also ends when the replica knows that it has no quorum.
+	WithQuorum func(context.Context) (context.Context, context.CancelFunc)
+	// Err returns why the replica has stopped, or nil.
+	Err func() error
+	// Hosting returns a caller's view of the service, for a request of the given age. If the replica may no longer serve
+	// when a call ends, the call must return ErrWithheld in place of a lease.
+	Hosting     func(caller *link.Caller, age time.Duration) link.NumberedHosting
+	ErrWithheld error
+}
+
+// Serve writes the response to q. It returns an error instead if another replica might do better.
+func (s LockService) Serve(ctx context.Context, q *serviceRequest, out io.Writer) error {
+	ctx, cancel := s.WithQuorum(ctx)
 	defer cancel()
 	if err := context.Cause(ctx); err != nil {
 		return fmt.Errorf("%w: %w", forward.ErrNotServing, err)
 	}
 	caller := &link.Caller{Name: string(q.CallerName), Host: q.CallerHost, MaxClients: q.MaxClients, Quotas: q.Quotas}
-	r, err := q.run(ctx, guardedService{h.Service.HostingForwarded(caller, q.Age), h.mayServe})
+	r, err := q.run(ctx, s.Hosting(caller, q.Age))
 	switch {
 	case err == nil:
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case h.Err() != nil, errors.Is(err, errs.ErrClosed), errors.Is(err, errs.ErrRemoved):
+	case s.Err() != nil, errors.Is(err, errs.ErrClosed), errors.Is(err, errs.ErrRemoved):
 		return errors.New("its replica has stopped")
-	case errors.Is(err, errLeaseWithheld):
+	case errors.Is(err, s.ErrWithheld):
 		return errors.New("it was paused or isolated during the call")
 	case errors.Is(err, forward.ErrNotServing):
 		return err
@@ -155,4 +172,33 @@ func (q *serviceRequest) run(ctx context.Context, service link.NumberedHosting) 
 		err = fmt.Errorf("%w: it is of an older version, which does not know the call %.64q: upgrade it", forward.ErrNotServing, q.Op)
 	}
 	return r, err
+}
+
+// encoder returns a function that encodes the request for one attempt, with its age at that moment.
+func (q serviceRequest) encoder(caller *link.Caller, leaseClock func() time.Duration) func() (json.RawMessage, error) {
+	q.CallerName = []byte(caller.Name)
+	q.CallerHost = caller.Host
+	q.MaxClients = caller.MaxClients
+	q.Quotas, _ = caller.Quotas.([]locktype.Quota)
+	arrived := leaseClock()
+	return func() (json.RawMessage, error) {
+		attempt := q // hedged attempts run at the same time
+		attempt.Age = leaseClock() - arrived
+		return json.Marshal(struct {
+			Method  string          `json:"method"`
+			Service *serviceRequest `json:"service"`
+		}{methodService, &attempt})
+	}
+}
+
+// decodeResponse decodes the output of LockService.Serve, and returns the error that the response carries.
+func decodeResponse(output json.RawMessage) (serviceResponse, error) {
+	var r serviceResponse
+	if err := json.Unmarshal(output, &r); err != nil {
+		return serviceResponse{}, fmt.Errorf("%w: the response to a forwarded call: %w", errs.ErrFormat, err)
+	}
+	if r.Error != nil {
+		return r, r.Error
+	}
+	return r, nil
 }

@@ -48,7 +48,6 @@ const (
 
 	methodEndDelays     = "end_delays"
 	methodExpireClients = "expire_clients"
-	methodService       = "lock_service"
 )
 
 var errMembersAutomatic = fmt.Errorf("%w: with Options.Discover, the instances choose their replicas: start another instance instead", errs.ErrMember)
@@ -117,7 +116,7 @@ func (h *hostedReplica) Call(ctx context.Context, call json.RawMessage, out io.W
 	case methodExpireClients:
 		return h.expireClients(ctx, c.Keys)
 	case methodService:
-		return h.serveForwarded(ctx, cmp.Or(c.Service, new(serviceRequest)), out)
+		return h.forwardedService().Serve(ctx, cmp.Or(c.Service, new(serviceRequest)), out)
 	case methodBackup:
 		return o.Backup(ctx, out)
 	}

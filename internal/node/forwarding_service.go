@@ -2,8 +2,6 @@ package node
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
@@ -11,9 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
-	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/session"
-	"github.com/quorumlock/quorumlock/locktype"
 )
 
 // A forwardingService is the lock service of an instance without a replica. It passes each lease on unchanged.
@@ -83,24 +79,11 @@ func (s forwardingService) Page(ctx context.Context, prefix, after string) (any,
 }
 
 func (s forwardingService) forward(ctx context.Context, retry forward.Retry, request serviceRequest) (r serviceResponse, err error) {
-	request.CallerName, request.CallerHost, request.MaxClients = []byte(s.caller.Name), s.caller.Host, s.caller.MaxClients
-	request.Quotas, _ = s.caller.Quotas.([]locktype.Quota)
-	arrived := s.node.manager.LeaseClock()
-	response, err := s.node.forwarder.Forward(ctx, retry, func() (json.RawMessage, error) {
-		attempt := request
-		attempt.Age = s.node.manager.LeaseClock() - arrived
-		return json.Marshal(forwardedCall{Method: methodService, Service: &attempt})
-	})
+	response, err := s.node.forwarder.Forward(ctx, retry, request.encoder(s.caller, s.node.manager.LeaseClock))
 	if err != nil && ctx.Err() != nil {
 		return r, s.node.manager.NoResponseError(ctx.Err())
 	} else if err != nil {
 		return r, err
 	}
-	if err := json.Unmarshal(response, &r); err != nil {
-		return serviceResponse{}, fmt.Errorf("%w: the response to a forwarded call: %w", errs.ErrFormat, err)
-	}
-	if r.Error != nil {
-		return r, r.Error
-	}
-	return r, nil
+	return decodeResponse(response)
 }

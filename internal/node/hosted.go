@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"maps"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/client"
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
@@ -51,6 +52,18 @@ func (h *hostedReplica) Err() error                               { return h.loc
 
 func (h *hostedReplica) Serve(ctx context.Context, caller *link.Caller, s link.Stream) error {
 	return h.Server.Serve(ctx, caller, s)
+}
+
+// forwardedService returns the lock service for the calls that other instances forward.
+func (h *hostedReplica) forwardedService() LockService {
+	return LockService{
+		WithQuorum: h.Monitor.WithQuorum,
+		Err:        h.Err,
+		Hosting: func(caller *link.Caller, age time.Duration) link.NumberedHosting {
+			return guardedService{h.Service.HostingForwarded(caller, age), h.mayServe}
+		},
+		ErrWithheld: errLeaseWithheld,
+	}
 }
 
 func (h *hostedReplica) isVoter() bool {
