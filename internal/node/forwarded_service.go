@@ -17,23 +17,23 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
-// methodService is the method of the calls that carry a serviceRequest, under the key "service".
-const methodService = "lock_service"
+// MethodService is the method of the calls that carry a ServiceRequest, under the key "service".
+const MethodService = "lock_service"
 
-// The operations of a serviceRequest.
+// The operations of a ServiceRequest.
 const (
-	opOpen         = "open"
-	opOpenNumbered = "open_numbered"
-	opKeepAlive    = "keep_alive"
-	opRenew        = "renew"
-	opClose        = "close"
-	opAcquire      = "acquire"
-	opRelease      = "release"
+	OpOpen         = "open"
+	OpOpenNumbered = "open_numbered"
+	OpKeepAlive    = "keep_alive"
+	OpRenew        = "renew"
+	OpClose        = "close"
+	OpAcquire      = "acquire"
+	OpRelease      = "release"
 )
 
-// A serviceRequest is a call of the lock service that another instance has authorized and forwarded. Like its response,
+// A ServiceRequest is a call of the lock service that another instance has authorized and forwarded. Like its response,
 // it travels between different releases, so its keys must not change.
-type serviceRequest struct {
+type ServiceRequest struct {
 	Op  string        `json:"op"`
 	Age time.Duration `json:"age,omitzero"` // since it reached that instance
 
@@ -56,8 +56,8 @@ type serviceRequest struct {
 	Value    string        `json:"value,omitzero"`
 }
 
-// A serviceResponse is the result of a serviceRequest that a replica has carried out.
-type serviceResponse struct {
+// A ServiceResponse is the result of a ServiceRequest that a replica has carried out.
+type ServiceResponse struct {
 	Session string        `json:"session,omitzero"`
 	Lease   time.Duration `json:"lease,omitzero"`
 	Lost    []link.Claim  `json:"lost,omitempty"`
@@ -122,7 +122,7 @@ type LockService struct {
 }
 
 // Serve writes the response to q. It returns an error instead if another replica might do better.
-func (s LockService) Serve(ctx context.Context, q *serviceRequest, out io.Writer) error {
+func (s LockService) Serve(ctx context.Context, q *ServiceRequest, out io.Writer) error {
 	ctx, cancel := s.WithQuorum(ctx)
 	defer cancel()
 	if err := context.Cause(ctx); err != nil {
@@ -146,19 +146,19 @@ func (s LockService) Serve(ctx context.Context, q *serviceRequest, out io.Writer
 	return json.NewEncoder(out).Encode(r)
 }
 
-func (q *serviceRequest) run(ctx context.Context, service link.NumberedHosting) (r serviceResponse, err error) {
+func (q *ServiceRequest) run(ctx context.Context, service link.NumberedHosting) (r ServiceResponse, err error) {
 	switch q.Op {
-	case opOpen:
+	case OpOpen:
 		r.Session, r.Lease, err = service.Open(ctx, q.Owner, q.TTL)
-	case opOpenNumbered:
+	case OpOpenNumbered:
 		r.Session, r.Lease, err = service.OpenNumbered(ctx, q.Owner, q.TTL)
-	case opKeepAlive:
+	case OpKeepAlive:
 		r.Lease, err = service.KeepAlive(ctx, q.Session)
-	case opRenew:
+	case OpRenew:
 		r.Lease, r.Lost, err = service.Renew(ctx, q.Session)
-	case opClose:
+	case OpClose:
 		err = service.Close(ctx, q.Session)
-	case opAcquire:
+	case OpAcquire:
 		wait := min(q.Wait, max(q.Wait-q.Age, 1)) // 0 would turn a wait into a try
 		r.Grant, err = service.AcquireClaim(ctx, q.Session, q.Claim, wait, []session.AcquireOption{func(o *session.AcquireOptions) {
 			*o = session.AcquireOptions{Mode: q.Mode, Permits: q.Permits, Limit: q.Limit, MaxQueue: q.MaxQueue, Delay: q.Delay, Value: q.Value}
@@ -166,7 +166,7 @@ func (q *serviceRequest) run(ctx context.Context, service link.NumberedHosting) 
 		if err == nil { // the caller counts from before the attempts at other voters
 			r.Grant.Lease += session.DiscountDrift(q.Age)
 		}
-	case opRelease:
+	case OpRelease:
 		err = service.ReleaseClaim(ctx, q.Session, q.Claim, q.Token)
 	default:
 		err = fmt.Errorf("%w: it is of an older version, which does not know the call %.64q: upgrade it", forward.ErrNotServing, q.Op)
@@ -174,8 +174,8 @@ func (q *serviceRequest) run(ctx context.Context, service link.NumberedHosting) 
 	return r, err
 }
 
-// encoder returns a function that encodes the request for one attempt, with its age at that moment.
-func (q serviceRequest) encoder(caller *link.Caller, leaseClock func() time.Duration) func() (json.RawMessage, error) {
+// Encoder returns a function that encodes the request for one attempt, with its age at that moment.
+func (q ServiceRequest) Encoder(caller *link.Caller, leaseClock func() time.Duration) func() (json.RawMessage, error) {
 	q.CallerName = []byte(caller.Name)
 	q.CallerHost = caller.Host
 	q.MaxClients = caller.MaxClients
@@ -186,16 +186,16 @@ func (q serviceRequest) encoder(caller *link.Caller, leaseClock func() time.Dura
 		attempt.Age = leaseClock() - arrived
 		return json.Marshal(struct {
 			Method  string          `json:"method"`
-			Service *serviceRequest `json:"service"`
-		}{methodService, &attempt})
+			Service *ServiceRequest `json:"service"`
+		}{MethodService, &attempt})
 	}
 }
 
-// decodeResponse decodes the output of LockService.Serve, and returns the error that the response carries.
-func decodeResponse(output json.RawMessage) (serviceResponse, error) {
-	var r serviceResponse
+// DecodeResponse decodes the output of LockService.Serve, and returns the error that the response carries.
+func DecodeResponse(output json.RawMessage) (ServiceResponse, error) {
+	var r ServiceResponse
 	if err := json.Unmarshal(output, &r); err != nil {
-		return serviceResponse{}, fmt.Errorf("%w: the response to a forwarded call: %w", errs.ErrFormat, err)
+		return ServiceResponse{}, fmt.Errorf("%w: the response to a forwarded call: %w", errs.ErrFormat, err)
 	}
 	if r.Error != nil {
 		return r, r.Error

@@ -36,7 +36,7 @@ type forwardedCall struct {
 	Holds map[string]string `json:"holds,omitempty"`
 	Keys  []string          `json:"keys,omitempty"`
 
-	Service *serviceRequest `json:"service,omitempty"`
+	Service *ServiceRequest `json:"service,omitempty"`
 }
 
 const (
@@ -115,8 +115,8 @@ func (h *hostedReplica) Call(ctx context.Context, call json.RawMessage, out io.W
 		return backup.EndDelays(ctx, h.local, c.Holds)
 	case methodExpireClients:
 		return h.expireClients(ctx, c.Keys)
-	case methodService:
-		return h.forwardedService().Serve(ctx, cmp.Or(c.Service, new(serviceRequest)), out)
+	case MethodService:
+		return h.forwardedService().Serve(ctx, cmp.Or(c.Service, new(ServiceRequest)), out)
 	case methodBackup:
 		return o.Backup(ctx, out)
 	}

@@ -16,14 +16,14 @@ import (
 // regenerated.
 
 func TestGoldenServiceRequests(t *testing.T) {
-	testenv.RequireReleasedJSON(t, "testdata/service-requests-21f55865.json", []serviceRequest{
-		{Op: opOpen, Owner: "owner", TTL: 1, CallerName: []byte{0xff}, CallerHost: "host", MaxClients: 2, Quotas: []locktype.Quota{{Holds: 3}}},
-		{Op: opOpenNumbered},
-		{Op: opKeepAlive, Session: "session", Age: 4},
-		{Op: opRenew},
-		{Op: opClose},
-		{Op: opAcquire, Wait: 5, Mode: queue.Shared, Permits: 6, Limit: 7, MaxQueue: 8, Delay: 9, Value: "value"},
-		{Op: opRelease, Claim: link.Claim{Name: "lock", Number: 10}, Token: 1<<60 + 1},
+	testenv.RequireReleasedJSON(t, "testdata/service-requests-21f55865.json", []ServiceRequest{
+		{Op: OpOpen, Owner: "owner", TTL: 1, CallerName: []byte{0xff}, CallerHost: "host", MaxClients: 2, Quotas: []locktype.Quota{{Holds: 3}}},
+		{Op: OpOpenNumbered},
+		{Op: OpKeepAlive, Session: "session", Age: 4},
+		{Op: OpRenew},
+		{Op: OpClose},
+		{Op: OpAcquire, Wait: 5, Mode: queue.Shared, Permits: 6, Limit: 7, MaxQueue: 8, Delay: 9, Value: "value"},
+		{Op: OpRelease, Claim: link.Claim{Name: "lock", Number: 10}, Token: 1<<60 + 1},
 	})
 }
 
@@ -37,7 +37,7 @@ func TestGoldenServiceResponses(t *testing.T) {
 		Held:  &locktype.HeldError{Name: "lock", Mode: queue.Shared, Holders: []locktype.Holder{{Owner: "owner", Mode: queue.Shared}}},
 		Quota: &locktype.QuotaError{Bound: locktype.QuotaHolds},
 	}
-	testenv.RequireReleasedJSON(t, "testdata/service-responses-21f55865.json", []serviceResponse{
+	testenv.RequireReleasedJSON(t, "testdata/service-responses-21f55865.json", []ServiceResponse{
 		{Session: "session", Lease: 1, Lost: []link.Claim{{Name: "lock", Number: 2}}},
 		{Grant: link.Grant{Token: 1<<60 + 1, Slots: []int{3}, Lease: 4, Waiting: true}},
 		{Error: failure},
