@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/discovery"
+	"github.com/quorumlock/quorumlock/internal/forward"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/locktype"
@@ -36,7 +37,7 @@ type forwardedCall struct {
 	Holds map[string]string `json:"holds,omitempty"`
 	Keys  []string          `json:"keys,omitempty"`
 
-	Service *ServiceRequest `json:"service,omitempty"`
+	Service *forward.ServiceRequest `json:"service,omitempty"`
 }
 
 const (
@@ -115,8 +116,8 @@ func (h *hostedReplica) Call(ctx context.Context, call json.RawMessage, out io.W
 		return backup.EndDelays(ctx, h.local, c.Holds)
 	case methodExpireClients:
 		return h.expireClients(ctx, c.Keys)
-	case MethodService:
-		return h.forwardedService().Serve(ctx, cmp.Or(c.Service, new(ServiceRequest)), out)
+	case forward.MethodService:
+		return h.forwardedService().Serve(ctx, cmp.Or(c.Service, new(forward.ServiceRequest)), out)
 	case methodBackup:
 		return o.Backup(ctx, out)
 	}

@@ -20,27 +20,27 @@ type forwardingService struct {
 }
 
 func (s forwardingService) Open(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
-	r, err := s.forward(ctx, forward.RetryAfterFailure, ServiceRequest{Op: OpOpen, Owner: owner, TTL: ttl})
+	r, err := s.forward(ctx, forward.RetryAfterFailure, forward.ServiceRequest{Op: forward.OpOpen, Owner: owner, TTL: ttl})
 	return r.Session, r.Lease, err
 }
 
 func (s forwardingService) OpenNumbered(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
-	r, err := s.forward(ctx, forward.RetryAfterFailure, ServiceRequest{Op: OpOpenNumbered, Owner: owner, TTL: ttl})
+	r, err := s.forward(ctx, forward.RetryAfterFailure, forward.ServiceRequest{Op: forward.OpOpenNumbered, Owner: owner, TTL: ttl})
 	return r.Session, r.Lease, err
 }
 
 func (s forwardingService) KeepAlive(ctx context.Context, id string) (time.Duration, error) {
-	r, err := s.forward(ctx, forward.RetryHedged, ServiceRequest{Op: OpKeepAlive, Session: id})
+	r, err := s.forward(ctx, forward.RetryHedged, forward.ServiceRequest{Op: forward.OpKeepAlive, Session: id})
 	return r.Lease, err
 }
 
 func (s forwardingService) Renew(ctx context.Context, id string) (time.Duration, []link.Claim, error) {
-	r, err := s.forward(ctx, forward.RetryHedged, ServiceRequest{Op: OpRenew, Session: id})
+	r, err := s.forward(ctx, forward.RetryHedged, forward.ServiceRequest{Op: forward.OpRenew, Session: id})
 	return r.Lease, r.Lost, err
 }
 
 func (s forwardingService) Close(ctx context.Context, id string) error {
-	_, err := s.forward(ctx, forward.RetryAfterFailure, ServiceRequest{Op: OpClose, Session: id})
+	_, err := s.forward(ctx, forward.RetryAfterFailure, forward.ServiceRequest{Op: forward.OpClose, Session: id})
 	return err
 }
 
@@ -54,8 +54,8 @@ func (s forwardingService) AcquireClaim(ctx context.Context, id string, c link.C
 		return link.Grant{}, err
 	}
 	o := &args.Options
-	r, err := s.forward(ctx, forward.RetryAfterFailure, ServiceRequest{
-		Op: OpAcquire, Session: id, Claim: c, Wait: wait,
+	r, err := s.forward(ctx, forward.RetryAfterFailure, forward.ServiceRequest{
+		Op: forward.OpAcquire, Session: id, Claim: c, Wait: wait,
 		Mode: o.Mode, Permits: o.Permits, Limit: o.Limit, MaxQueue: o.MaxQueue, Delay: o.Delay, Value: o.Value,
 	})
 	return r.Grant, err
@@ -69,7 +69,7 @@ func (s forwardingService) ReleaseClaim(ctx context.Context, id string, c link.C
 	if err := check.ContextAndName(ctx, c.Name); err != nil {
 		return err
 	}
-	_, err := s.forward(ctx, forward.RetryNever, ServiceRequest{Op: OpRelease, Session: id, Claim: c, Token: token})
+	_, err := s.forward(ctx, forward.RetryNever, forward.ServiceRequest{Op: forward.OpRelease, Session: id, Claim: c, Token: token})
 	return err
 }
 
@@ -78,12 +78,12 @@ func (s forwardingService) Page(ctx context.Context, prefix, after string) (any,
 	return lockservice.Page(ctx, s.node.reader, prefix, after)
 }
 
-func (s forwardingService) forward(ctx context.Context, retry forward.Retry, request ServiceRequest) (r ServiceResponse, err error) {
+func (s forwardingService) forward(ctx context.Context, retry forward.Retry, request forward.ServiceRequest) (r forward.ServiceResponse, err error) {
 	response, err := s.node.forwarder.Forward(ctx, retry, request.Encoder(s.caller, s.node.manager.LeaseClock))
 	if err != nil && ctx.Err() != nil {
 		return r, s.node.manager.NoResponseError(ctx.Err())
 	} else if err != nil {
 		return r, err
 	}
-	return DecodeResponse(response)
+	return forward.DecodeResponse(response)
 }

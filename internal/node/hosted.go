@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/members"
 	"github.com/quorumlock/quorumlock/internal/discovery"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/forward"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
@@ -55,8 +56,8 @@ func (h *hostedReplica) Serve(ctx context.Context, caller *link.Caller, s link.S
 }
 
 // forwardedService returns the lock service for the calls that other instances forward.
-func (h *hostedReplica) forwardedService() LockService {
-	return LockService{
+func (h *hostedReplica) forwardedService() forward.LockService {
+	return forward.LockService{
 		WithQuorum: h.Monitor.WithQuorum,
 		Err:        h.Err,
 		Hosting: func(caller *link.Caller, age time.Duration) link.NumberedHosting {

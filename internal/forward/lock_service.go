@@ -1,4 +1,4 @@
-package node
+package forward
 
 import (
 	"context"
@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/forward"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/session"
@@ -126,7 +125,7 @@ func (s LockService) Serve(ctx context.Context, q *ServiceRequest, out io.Writer
 	ctx, cancel := s.WithQuorum(ctx)
 	defer cancel()
 	if err := context.Cause(ctx); err != nil {
-		return fmt.Errorf("%w: %w", forward.ErrNotServing, err)
+		return fmt.Errorf("%w: %w", ErrNotServing, err)
 	}
 	caller := &link.Caller{Name: string(q.CallerName), Host: q.CallerHost, MaxClients: q.MaxClients, Quotas: q.Quotas}
 	r, err := q.run(ctx, s.Hosting(caller, q.Age))
@@ -138,7 +137,7 @@ func (s LockService) Serve(ctx context.Context, q *ServiceRequest, out io.Writer
 		return errors.New("its replica has stopped")
 	case errors.Is(err, s.ErrWithheld):
 		return errors.New("it was paused or isolated during the call")
-	case errors.Is(err, forward.ErrNotServing):
+	case errors.Is(err, ErrNotServing):
 		return err
 	default:
 		r.Error = newServiceError(err)
@@ -169,7 +168,7 @@ func (q *ServiceRequest) run(ctx context.Context, service link.NumberedHosting) 
 	case OpRelease:
 		err = service.ReleaseClaim(ctx, q.Session, q.Claim, q.Token)
 	default:
-		err = fmt.Errorf("%w: it is of an older version, which does not know the call %.64q: upgrade it", forward.ErrNotServing, q.Op)
+		err = fmt.Errorf("%w: it is of an older version, which does not know the call %.64q: upgrade it", ErrNotServing, q.Op)
 	}
 	return r, err
 }
