@@ -19,30 +19,6 @@ const (
 	frameResult = 'r' // a callResult, which ends the response
 )
 
-// forwardedErrors are the errors that a forwarded call keeps matching, by their names on the wire.
-var forwardedErrors = map[string]error{
-	"not_held": errs.ErrNotHeld, "invalid": errs.ErrInvalid, "busy": errs.ErrBusy, "no_quorum": errs.ErrNoQuorum, "format": errs.ErrFormat,
-	"transfer": errs.ErrTransfer, "not_member": errs.ErrNotMember, "last_voter": errs.ErrLastVoter, "majority": errs.ErrMajority,
-	"unfinished": errs.ErrUnfinished, "backup": errs.ErrBackup,
-}
-
-// A callResult is the outcome of a forwarded call. It is an error unless Text is empty.
-type callResult struct {
-	Text    string   `json:"text,omitempty"`
-	Matches []string `json:"matches,omitempty"` // keys of forwardedErrors
-}
-
-func (r *callResult) Error() string { return r.Text }
-
-func (r *callResult) Unwrap() (all []error) {
-	for _, name := range r.Matches {
-		if err := forwardedErrors[name]; err != nil {
-			all = append(all, err)
-		}
-	}
-	return all
-}
-
 var errCallInterrupted = fmt.Errorf("%w: the replica that was asked has stopped or is unreachable, so the call may or may not have taken effect", errs.ErrNoQuorum)
 
 // CallLeader has the leader's replica carry out an administrative call, and copies its output to out. It waits for a

@@ -8,105 +8,10 @@ import (
 	"io"
 	"time"
 
-	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/session"
-	"github.com/quorumlock/quorumlock/locktype"
-	"github.com/quorumlock/quorumlock/queue"
 )
-
-// MethodService is the method of the calls that carry a ServiceRequest, under the key "service".
-const MethodService = "lock_service"
-
-// The operations of a ServiceRequest.
-const (
-	OpOpen         = "open"
-	OpOpenNumbered = "open_numbered"
-	OpKeepAlive    = "keep_alive"
-	OpRenew        = "renew"
-	OpClose        = "close"
-	OpAcquire      = "acquire"
-	OpRelease      = "release"
-)
-
-// A ServiceRequest is a call of the lock service that another instance has authorized and forwarded. Like its response,
-// it travels between different releases, so its keys must not change.
-type ServiceRequest struct {
-	Op  string        `json:"op"`
-	Age time.Duration `json:"age,omitzero"` // since it reached that instance
-
-	CallerName []byte           `json:"caller_name,omitempty"` // a JSON string would merge names that are not UTF-8
-	CallerHost string           `json:"caller_host,omitzero"`
-	MaxClients int              `json:"max_clients,omitzero"`
-	Quotas     []locktype.Quota `json:"quotas,omitempty"`
-
-	Session  string        `json:"session,omitzero"`
-	Owner    string        `json:"owner,omitzero"`
-	TTL      time.Duration `json:"ttl,omitzero"`
-	Claim    link.Claim    `json:"claim,omitzero"`
-	Token    fencing.Token `json:"token,omitzero"`
-	Wait     time.Duration `json:"wait,omitzero"`
-	Mode     queue.Mode    `json:"mode,omitzero"`
-	Permits  int           `json:"permits,omitzero"`
-	Limit    int           `json:"limit,omitzero"`
-	MaxQueue uint32        `json:"max_queue,omitzero"`
-	Delay    time.Duration `json:"delay,omitzero"`
-	Value    string        `json:"value,omitzero"`
-}
-
-// A ServiceResponse is the result of a ServiceRequest that a replica has carried out.
-type ServiceResponse struct {
-	Session string        `json:"session,omitzero"`
-	Lease   time.Duration `json:"lease,omitzero"`
-	Lost    []link.Claim  `json:"lost,omitempty"`
-	Grant   link.Grant    `json:"grant,omitzero"`
-	Error   *serviceError `json:"error,omitempty"`
-}
-
-// serviceErrors are the errors that a serviceError keeps matching, by their names on the wire.
-var serviceErrors = map[string]error{
-	"no_quorum": errs.ErrNoQuorum, "busy": errs.ErrBusy, "quota": errs.ErrQuota, "queue_full": errs.ErrQueueFull, "held": errs.ErrHeld,
-	"not_held": errs.ErrNotHeld, "claim_ended": link.ErrClaimEnded, "mode": errs.ErrMode, "permits": errs.ErrPermits,
-	"session_expired": errs.ErrSessionExpired, "session_closed": errs.ErrSessionClosed, "invalid": errs.ErrInvalid, "format": errs.ErrFormat,
-}
-
-// A serviceError has all that package remote reads from an error.
-type serviceError struct {
-	Text    string               `json:"text"`
-	Matches []string             `json:"matches,omitempty"` // keys of serviceErrors
-	Held    *locktype.HeldError  `json:"held,omitempty"`
-	Quota   *locktype.QuotaError `json:"quota,omitempty"`
-}
-
-func newServiceError(err error) *serviceError {
-	e := &serviceError{Text: err.Error()}
-	errors.As(err, &e.Held)
-	errors.As(err, &e.Quota)
-	for name, target := range serviceErrors {
-		if errors.Is(err, target) {
-			e.Matches = append(e.Matches, name)
-		}
-	}
-	return e
-}
-
-func (e *serviceError) Error() string { return e.Text }
-
-func (e *serviceError) Unwrap() (all []error) {
-	if e.Held != nil {
-		all = append(all, e.Held)
-	}
-	if e.Quota != nil {
-		all = append(all, e.Quota)
-	}
-	for _, name := range e.Matches {
-		if err := serviceErrors[name]; err != nil {
-			all = append(all, err)
-		}
-	}
-	return all
-}
 
 // A LockService serves forwarded requests with the lock service of a hosted replica.
 type LockService struct {
@@ -171,33 +76,4 @@ func (q *ServiceRequest) run(ctx context.Context, service link.NumberedHosting) 
 		err = fmt.Errorf("%w: it is of an older version, which does not know the call %.64q: upgrade it", ErrNotServing, q.Op)
 	}
 	return r, err
-}
-
-// Encoder returns a function that encodes the request for one attempt, with its age at that moment.
-func (q ServiceRequest) Encoder(caller *link.Caller, leaseClock func() time.Duration) func() (json.RawMessage, error) {
-	q.CallerName = []byte(caller.Name)
-	q.CallerHost = caller.Host
-	q.MaxClients = caller.MaxClients
-	q.Quotas, _ = caller.Quotas.([]locktype.Quota)
-	arrived := leaseClock()
-	return func() (json.RawMessage, error) {
-		attempt := q // hedged attempts run at the same time
-		attempt.Age = leaseClock() - arrived
-		return json.Marshal(struct {
-			Method  string          `json:"method"`
-			Service *ServiceRequest `json:"service"`
-		}{MethodService, &attempt})
-	}
-}
-
-// DecodeResponse decodes the output of LockService.Serve, and returns the error that the response carries.
-func DecodeResponse(output json.RawMessage) (ServiceResponse, error) {
-	var r ServiceResponse
-	if err := json.Unmarshal(output, &r); err != nil {
-		return ServiceResponse{}, fmt.Errorf("%w: the response to a forwarded call: %w", errs.ErrFormat, err)
-	}
-	if r.Error != nil {
-		return r, r.Error
-	}
-	return r, nil
 }
