@@ -16,7 +16,7 @@ import (
 // The response to a forwarded call is a series of frames, each of which begins with one of these bytes.
 const (
 	frameOutput = 'o' // a part of the call's output
-	frameResult = 'r' // a callResult, which ends the response
+	frameResult = 'r' // a wireError, which ends the response; it has no Text after a success
 )
 
 var errCallInterrupted = fmt.Errorf("%w: the replica that was asked has stopped or is unreachable, so the call may or may not have taken effect", errs.ErrNoQuorum)
@@ -62,7 +62,7 @@ func sendCall(ctx context.Context, s *peer.Stream, call json.RawMessage, out io.
 			}
 			continue
 		}
-		result := new(callResult)
+		result := new(wireError)
 		if err = json.Unmarshal(frame[1:], result); err == nil && result.Text != "" {
 			return result
 		} else if err == nil {
@@ -108,14 +108,9 @@ func (e *Endpoint) Serve(call json.RawMessage, s *peer.Stream) {
 }
 
 func sendResult(s *peer.Stream, err error) error {
-	var result callResult
+	result := new(wireError)
 	if err != nil {
-		result.Text = err.Error()
-		for name, target := range forwardedErrors {
-			if errors.Is(err, target) {
-				result.Matches = append(result.Matches, name)
-			}
-		}
+		result = newWireError(err, adminErrorNames)
 	}
 	text, _ := json.Marshal(result) // cannot fail for this type
 	return s.Send(append([]byte{frameResult}, text...))

@@ -8,48 +8,72 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// forwardedErrors are the errors that a forwarded call keeps matching, by their names on the wire.
-var forwardedErrors = map[string]error{
-	"not_held": errs.ErrNotHeld, "invalid": errs.ErrInvalid, "busy": errs.ErrBusy, "no_quorum": errs.ErrNoQuorum, "format": errs.ErrFormat,
-	"transfer": errs.ErrTransfer, "not_member": errs.ErrNotMember, "last_voter": errs.ErrLastVoter, "majority": errs.ErrMajority,
-	"unfinished": errs.ErrUnfinished, "backup": errs.ErrBackup,
+// errorsByName has the errors that a forwarded call can keep matching, by their names on the wire.
+var errorsByName = map[string]error{
+	"backup":          errs.ErrBackup,
+	"busy":            errs.ErrBusy,
+	"claim_ended":     link.ErrClaimEnded,
+	"format":          errs.ErrFormat,
+	"held":            errs.ErrHeld,
+	"invalid":         errs.ErrInvalid,
+	"last_voter":      errs.ErrLastVoter,
+	"majority":        errs.ErrMajority,
+	"mode":            errs.ErrMode,
+	"no_quorum":       errs.ErrNoQuorum,
+	"not_held":        errs.ErrNotHeld,
+	"not_member":      errs.ErrNotMember,
+	"permits":         errs.ErrPermits,
+	"queue_full":      errs.ErrQueueFull,
+	"quota":           errs.ErrQuota,
+	"session_closed":  errs.ErrSessionClosed,
+	"session_expired": errs.ErrSessionExpired,
+	"transfer":        errs.ErrTransfer,
+	"unfinished":      errs.ErrUnfinished,
 }
 
-// A callResult is the outcome of a forwarded call. It is an error unless Text is empty.
-type callResult struct {
+// Each kind of call sends only its own names. Another name would change what its errors match.
+var (
+	adminErrorNames = []string{
+		"not_held", "invalid", "busy", "no_quorum", "format", "transfer", "not_member", "last_voter", "majority",
+		"unfinished", "backup",
+	}
+	serviceErrorNames = []string{
+		"no_quorum", "busy", "quota", "queue_full", "held", "not_held", "claim_ended", "mode", "permits",
+		"session_expired", "session_closed", "invalid", "format",
+	}
+)
+
+// A wireError is the error of a forwarded call. Different releases exchange it, so its keys must not change.
+type wireError struct {
 	Text    string   `json:"text,omitempty"`
-	Matches []string `json:"matches,omitempty"` // keys of forwardedErrors
+	Matches []string `json:"matches,omitempty"` // keys of errorsByName; a later release may send others
+
+	// Only the lock service sends these details, which package remote reads.
+	Held  *locktype.HeldError  `json:"held,omitempty"`
+	Quota *locktype.QuotaError `json:"quota,omitempty"`
 }
 
-func (r *callResult) Error() string { return r.Text }
-
-func (r *callResult) Unwrap() (all []error) {
-	for _, name := range r.Matches {
-		if err := forwardedErrors[name]; err != nil {
-			all = append(all, err)
+// newWireError keeps the text of err, and those of the named errors that it matches.
+func newWireError(err error, names []string) *wireError {
+	e := &wireError{Text: err.Error()}
+	for _, name := range names {
+		if errors.Is(err, errorsByName[name]) {
+			e.Matches = append(e.Matches, name)
 		}
 	}
-	return all
+	return e
 }
 
-// serviceErrors are the errors that a serviceError keeps matching, by their names on the wire.
-var serviceErrors = map[string]error{
-	"no_quorum": errs.ErrNoQuorum, "busy": errs.ErrBusy, "quota": errs.ErrQuota, "queue_full": errs.ErrQueueFull, "held": errs.ErrHeld,
-	"not_held": errs.ErrNotHeld, "claim_ended": link.ErrClaimEnded, "mode": errs.ErrMode, "permits": errs.ErrPermits,
-	"session_expired": errs.ErrSessionExpired, "session_closed": errs.ErrSessionClosed, "invalid": errs.ErrInvalid, "format": errs.ErrFormat,
+func newServiceError(err error) *wireError {
+	e := newWireError(err, serviceErrorNames)
+	errors.As(err, &e.Held)
+	errors.As(err, &e.Quota)
+	return e
 }
 
-// A serviceError has all that package remote reads from an error.
-type serviceError struct {
-	Text    string               `json:"text"`
-	Matches []string             `json:"matches,omitempty"` // keys of serviceErrors
-	Held    *locktype.HeldError  `json:"held,omitempty"`
-	Quota   *locktype.QuotaError `json:"quota,omitempty"`
-}
+func (e *wireError) Error() string { return e.Text }
 
-func (e *serviceError) Error() string { return e.Text }
-
-func (e *serviceError) Unwrap() (all []error) {
+func (e *wireError) Unwrap() (all []error) {
 	if e.Held != nil {
 		all = append(all, e.Held)
 	}
@@ -57,21 +81,9 @@ func (e *serviceError) Unwrap() (all []error) {
 		all = append(all, e.Quota)
 	}
 	for _, name := range e.Matches {
-		if err := serviceErrors[name]; err != nil {
+		if err := errorsByName[name]; err != nil {
 			all = append(all, err)
 		}
 	}
 	return all
-}
-
-func newServiceError(err error) *serviceError {
-	e := &serviceError{Text: err.Error()}
-	errors.As(err, &e.Held)
-	errors.As(err, &e.Quota)
-	for name, target := range serviceErrors {
-		if errors.Is(err, target) {
-			e.Matches = append(e.Matches, name)
-		}
-	}
-	return e
 }

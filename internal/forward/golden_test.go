@@ -12,7 +12,7 @@ import (
 // The golden files have every key that the release in their name sends. They are never regenerated.
 
 func TestGoldenCallResult(t *testing.T) {
-	result := callResult{Text: "text", Matches: []string{
+	result := wireError{Text: "text", Matches: []string{
 		"not_held", "invalid", "busy", "no_quorum", "format", "transfer", "not_member", "last_voter", "majority", "unfinished", "backup",
 	}}
 	testenv.RequireReleasedJSON(t, "testdata/call-result-6691710f.json", result)

@@ -28,7 +28,7 @@ func TestGoldenServiceRequests(t *testing.T) {
 }
 
 func TestGoldenServiceResponses(t *testing.T) {
-	failure := &serviceError{
+	failure := &wireError{
 		Text: "text",
 		Matches: []string{
 			"no_quorum", "busy", "quota", "queue_full", "held", "not_held", "claim_ended", "mode", "permits",

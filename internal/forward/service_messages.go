@@ -74,7 +74,7 @@ type ServiceResponse struct {
 	Lease   time.Duration `json:"lease,omitzero"`
 	Lost    []link.Claim  `json:"lost,omitempty"`
 	Grant   link.Grant    `json:"grant,omitzero"`
-	Error   *serviceError `json:"error,omitempty"`
+	Error   *wireError    `json:"error,omitempty"`
 }
 
 // DecodeResponse decodes the output of LockService.Serve, and returns the error that the response carries.
