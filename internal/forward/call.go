@@ -37,9 +37,10 @@ func (e *Endpoint) CallLeader(ctx context.Context, call json.RawMessage, out io.
 				defer s.Close()
 				return sendCall(ctx, s, call, out)
 			}
-			reason, changed = err.Error(), nil // a failed dial waits in any case
+			reason = err.Error()
+			changed = nil // a failed dial waits in any case
 		}
-		if !e.Env.Sleep(e.Unit/4, ctx.Done(), changed) {
+		if !e.Env.Sleep(e.leaderRetryInterval(), ctx.Done(), changed) {
 			return e.Env.Err()
 		}
 		if ctx.Err() != nil {
@@ -48,13 +49,17 @@ func (e *Endpoint) CallLeader(ctx context.Context, call json.RawMessage, out io.
 	}
 }
 
+// sendCall sends a call over s, copies its output to out, and returns its result.
 func sendCall(ctx context.Context, s *peer.Stream, call json.RawMessage, out io.Writer) error {
 	defer context.AfterFunc(ctx, s.Close)()
 	s.SetReceiveLimit(report.MaxMessageBytes)
-	for err := report.Send(s, report.Message{Call: call}); err == nil; {
-		var frame []byte
-		if frame, err = s.Receive(); err != nil || len(frame) == 0 {
-			break
+	if report.Send(s, report.Message{Call: call}) != nil {
+		return interrupted(ctx)
+	}
+	for {
+		frame, err := s.Receive()
+		if err != nil || len(frame) == 0 {
+			return interrupted(ctx)
 		}
 		if frame[0] == frameOutput {
 			if _, err := out.Write(frame[1:]); err != nil {
@@ -63,12 +68,18 @@ func sendCall(ctx context.Context, s *peer.Stream, call json.RawMessage, out io.
 			continue
 		}
 		result := new(wireError)
-		if err = json.Unmarshal(frame[1:], result); err == nil && result.Text != "" {
-			return result
-		} else if err == nil {
-			return nil
+		if json.Unmarshal(frame[1:], result) != nil {
+			return interrupted(ctx)
 		}
+		if result.Text != "" {
+			return result
+		}
+		return nil
 	}
+}
+
+// interrupted returns the error of a call that got no result.
+func interrupted(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return errs.WithContext(errCallInterrupted, ctx.Err())
 	}
@@ -90,7 +101,8 @@ func (e *Endpoint) callHosted(ctx context.Context, call json.RawMessage, out io.
 
 // Serve carries out a call that another instance has forwarded. The call is canceled when the stream closes.
 func (e *Endpoint) Serve(call json.RawMessage, s *peer.Stream) {
-	if hello := new(serviceHello); json.Unmarshal(call, hello) == nil && hello.Method == methodServiceStream {
+	var hello serviceHello
+	if json.Unmarshal(call, &hello) == nil && hello.Method == methodServiceStream {
 		e.serveServiceStream(hello.Cluster, s)
 		return
 	}
@@ -101,7 +113,8 @@ func (e *Endpoint) Serve(call json.RawMessage, s *peer.Stream) {
 		defer cancel()
 		_, _ = s.Receive()
 	}()
-	if sendResult(s, e.callHosted(ctx, call, outputWriter{s})) != nil {
+	err := e.callHosted(ctx, call, outputWriter{s})
+	if sendResult(s, err) != nil {
 		s.Close()
 	}
 	<-hungUp // closing first could discard the result

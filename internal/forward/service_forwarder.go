@@ -51,9 +51,6 @@ func (e *Endpoint) NewServiceForwarder() *ServiceForwarder {
 	return &ServiceForwarder{endpoint: e, voters: make(map[string]*voterState)}
 }
 
-// hedgeDelay is how long a dial or a hedged call has before another begins beside it. It ends neither.
-func (f *ServiceForwarder) hedgeDelay() time.Duration { return f.endpoint.Unit / 2 }
-
 // A serviceCall is the state that the attempts of one call share. ServiceForwarder.mu guards it.
 type serviceCall struct {
 	startedAt time.Duration // uptime
@@ -67,23 +64,28 @@ type serviceAttempt struct {
 	err      error
 }
 
-// Forward has a voter's Replica.Call serve a request, and returns the output. It asks each voter at most once, and calls
+// Forward has a voter's HostedReplica.Call serve a request, and returns the output. It asks each voter at most once, and calls
 // request just before. If none answers, the error matches ErrNoQuorum or is that of ctx.
 func (f *ServiceForwarder) Forward(ctx context.Context, retry Retry, request func() (json.RawMessage, error)) (json.RawMessage, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	env, call, outcomes := f.endpoint.Env, &serviceCall{startedAt: f.endpoint.Env.Uptime()}, make(chan serviceAttempt)
+	env := f.endpoint.Env
+	call := &serviceCall{startedAt: env.Uptime()}
+	outcomes := make(chan serviceAttempt)
 	var failure error
-	for running, exhausted := 0, false; running > 0 || !exhausted; {
+	running := 0
+	exhausted := false // no further attempt may begin
+	for running > 0 || !exhausted {
 		var hedge <-chan struct{}
 		if !exhausted {
 			running++
-			if !env.Go(func() {
+			started := env.Go(func() {
 				select {
 				case outcomes <- f.attempt(ctx, call, request):
 				case <-ctx.Done():
 				}
-			}) {
+			})
+			if !started {
 				return nil, env.Err()
 			}
 			if retry == RetryHedged && running < limits.MaxVoters {
@@ -96,14 +98,20 @@ func (f *ServiceForwarder) Forward(ctx context.Context, retry Retry, request fun
 		case <-hedge:
 		case <-ctx.Done():
 		case a := <-outcomes:
-			switch running--; {
+			running--
+			switch {
 			case a.err == nil:
 				return a.response, nil
 			case a.address == "":
-				failure, exhausted = cmp.Or(failure, a.err), true
+				failure = cmp.Or(failure, a.err)
+				exhausted = true
 			default:
-				failure = fmt.Errorf("%w: the call was forwarded to %s, and may or may not have taken effect: %v", errs.ErrNoQuorum, f.endpoint.Router.NameOf(a.address), a.err)
-				exhausted = exhausted || retry == RetryNever && !errors.Is(a.err, ErrNotServing)
+				failure = fmt.Errorf("%w: the call was forwarded to %s, and may or may not have taken effect: %v",
+					errs.ErrNoQuorum, f.endpoint.Router.NameOf(a.address), a.err)
+				mayHaveBegun := !errors.Is(a.err, ErrNotServing)
+				if mayHaveBegun && retry == RetryNever {
+					exhausted = true
+				}
 			}
 		}
 		if ctx.Err() != nil {
@@ -163,11 +171,14 @@ func (f *ServiceForwarder) chooseLocked(call *serviceCall) (*serviceStream, erro
 	})
 	var chosen *serviceStream
 	var undialed []string
-	isDialing, cause := false, "it knows no other"
+	isDialing := false
+	cause := "it knows no other"
 	for _, address := range voters.Addresses {
-		switch v := f.voters[address]; {
+		v := f.voters[address]
+		isFailureOld := v != nil && v.err != nil && v.failedAt < call.startedAt-f.redialDelay()
+		switch {
 		case slices.Contains(call.tried, address):
-		case v == nil || v.err != nil && v.failedAt < call.startedAt-f.hedgeDelay():
+		case v == nil || isFailureOld:
 			undialed = append(undialed, address)
 		case v.err != nil:
 			cause = peer.Printable(fmt.Sprintf("%s: %v", f.endpoint.Router.NameOf(address), v.err))
@@ -177,12 +188,14 @@ func (f *ServiceForwarder) chooseLocked(call *serviceCall) (*serviceStream, erro
 			chosen = v.stream
 		}
 	}
+	mayDial := !isDialing || env.Uptime()-f.dialedAt >= f.hedgeDelay()
 	switch {
 	case chosen != nil:
-		if call.tried = append(call.tried, chosen.address); len(call.tried) == 1 {
+		call.tried = append(call.tried, chosen.address)
+		if len(call.tried) == 1 {
 			f.current = chosen.address
 		}
-	case len(undialed) > 0 && (!isDialing || env.Uptime()-f.dialedAt >= f.hedgeDelay()):
+	case len(undialed) > 0 && mayDial:
 		f.dialLocked(f.endpoint.Router.NextToDial(undialed), voters)
 	case !isDialing:
 		return nil, fmt.Errorf("%w: this instance hosts no replica at present, and can forward the call to no voter: %s", errs.ErrNoQuorum, cause)
@@ -196,9 +209,10 @@ func (f *ServiceForwarder) chooseLocked(call *serviceCall) (*serviceStream, erro
 // dialLocked opens a stream in the background. It outlives the call that needs it, so that short deadlines on a slow
 // network still lead to a connection, and ends when the instance gives its cluster up.
 func (f *ServiceForwarder) dialLocked(address string, voters Voters) {
-	env, v := f.endpoint.Env, new(voterState)
-	ctx, clusterID := voters.Lifetime, voters.ClusterID
-	f.voters[address], f.dialedAt = v, env.Uptime()
+	env := f.endpoint.Env
+	v := new(voterState)
+	f.voters[address] = v
+	f.dialedAt = env.Uptime()
 	set := func(state voterState) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -206,10 +220,10 @@ func (f *ServiceForwarder) dialLocked(address string, voters Voters) {
 		f.changed.Notify()
 	}
 	env.Go(func() {
-		s, err := f.endpoint.openServiceStream(ctx, address, clusterID)
+		s, err := f.endpoint.openServiceStream(voters.Lifetime, address, voters.ClusterID)
 		if err == nil {
 			set(voterState{stream: s})
-			err = s.readResponses(ctx)
+			err = s.readResponses(voters.Lifetime)
 		}
 		set(voterState{err: err, failedAt: env.Uptime()})
 	})

@@ -14,8 +14,10 @@ import (
 // serveServiceStream serves the calls on a stream until it closes, which cancels them, or the hosted replica stops.
 func (e *Endpoint) serveServiceStream(clusterID string, s *peer.Stream) {
 	r := e.Host.Replica()
-	serves := r != nil && r.ClusterID == clusterID
-	if !serves || sendResult(s, nil) != nil {
+	if r == nil || r.ClusterID != clusterID {
+		return
+	}
+	if sendResult(s, nil) != nil {
 		return
 	}
 	var calls sync.WaitGroup

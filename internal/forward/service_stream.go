@@ -54,7 +54,8 @@ func (e *Endpoint) openServiceStream(ctx context.Context, address, clusterID str
 	}
 	hello, _ := json.Marshal(serviceHello{methodServiceStream, clusterID}) // cannot fail for this type
 	if err := sendCall(ctx, s, hello, io.Discard); err != nil {
-		if s.Close(); errors.Is(err, errs.ErrFormat) {
+		s.Close()
+		if errors.Is(err, errs.ErrFormat) {
 			return nil, errOlderVoter
 		}
 		return nil, ErrNotServing
