@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
@@ -94,5 +95,32 @@ func TestForwarderChoosesAVoter(t *testing.T) {
 		_, err := forwarder.Forward(t.Context(), RetryNever, emptyRequest)
 		require.NoError(t, err)
 		require.Less(t, time.Since(start), 3*forwarder.hedgeDelay())
+	})
+}
+
+func TestForwarderSendsNothing(t *testing.T) {
+	succeed := func(context.Context, *fakeInstance) error { return nil }
+	for name, change := range map[string]func(*Voters){
+		"the cluster has not run": func(v *Voters) { v.HasRun = false },
+		"the cluster is silent":   func(v *Voters) { v.IsSilent = true },
+	} {
+		runOnTestbed(t, name, func(t *testing.T, b *testbed) {
+			voters := b.sender.Voters()
+			voters.WaitReason = name
+			change(&voters)
+			b.sender.voters.Store(&voters)
+			_, err := b.forwarderTo("ours", succeed).Forward(t.Context(), RetryNever, emptyRequest)
+			require.ErrorIs(t, err, errs.ErrNoQuorum)
+			require.ErrorContains(t, err, name)
+		})
+	}
+	runOnTestbed(t, "no voter hosts a replica", func(t *testing.T, b *testbed) {
+		_, err := b.sender.NewServiceForwarder().Forward(t.Context(), RetryNever, emptyRequest)
+		require.ErrorContains(t, err, "can forward the call to no voter")
+	})
+	runOnTestbed(t, "the request is too large", func(t *testing.T, b *testbed) {
+		request := func() (json.RawMessage, error) { return json.Marshal(make([]byte, report.MaxMessageBytes)) }
+		_, err := b.forwarderTo("ours", succeed).Forward(t.Context(), RetryNever, request)
+		require.ErrorIs(t, err, errs.ErrInvalid)
 	})
 }
