@@ -33,10 +33,11 @@ type ServiceForwarder struct {
 	endpoint *Endpoint
 	changed  proc.Broadcast
 
-	mu       sync.Mutex             // guards the fields below; acquired before the mutexes of the Router and Env.Mu
-	voters   map[string]*voterState // by address
-	current  string
-	dialedAt time.Duration // uptime
+	mu        sync.Mutex             // guards the fields below; acquired before the mutexes of the Router and Env.Mu
+	clusterID string                 // to which the streams in voters lead
+	voters    map[string]*voterState // by address
+	current   string
+	dialedAt  time.Duration // uptime
 }
 
 // A voterState has a stream, an error, or neither during the dial.
@@ -165,6 +166,10 @@ func (f *ServiceForwarder) chooseLocked(call *serviceCall) (*serviceStream, erro
 	voters := f.endpoint.Router.Voters()
 	if !voters.HasRun {
 		return nil, fmt.Errorf("%w: %s", errs.ErrNoQuorum, voters.WaitReason)
+	}
+	if voters.ClusterID != f.clusterID { // the streams to the former cluster are closing, but may still be open
+		clear(f.voters)
+		f.clusterID = voters.ClusterID
 	}
 	maps.DeleteFunc(f.voters, func(address string, v *voterState) bool {
 		return v.err != nil && !slices.Contains(voters.Addresses, address)

@@ -50,3 +50,15 @@ func TestStreamEndsDuringACall(t *testing.T) {
 		})
 	}
 }
+
+// The streams to the former cluster close in the background, so they can still be open when the next call arrives.
+func TestStreamServesOnlyItsOwnCluster(t *testing.T) {
+	runOnTestbed(t, "same addresses", func(t *testing.T, b *testbed) {
+		forwarder := b.forwarderTo("ours", func(context.Context, *fakeInstance) error { return nil })
+		_, err := forwarder.Forward(t.Context(), RetryNever, emptyRequest)
+		require.NoError(t, err)
+		b.sender.follow("next", 1, 2, 3)
+		_, err = forwarder.Forward(t.Context(), RetryNever, emptyRequest)
+		require.ErrorIs(t, err, errs.ErrNoQuorum)
+	})
+}
