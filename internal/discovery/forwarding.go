@@ -12,7 +12,7 @@ import (
 // Forwarding returns an endpoint for the forwarded calls of an instance. Each endpoint dials the voters in its own order.
 func Forwarding(in *Instance) *forward.Endpoint {
 	view := forwardingView{in: in, order: newLinkDialer(in)}
-	return &forward.Endpoint{Env: in.Env, Unit: in.unit(), Router: view, Host: view}
+	return &forward.Endpoint{Env: in.Env, Times: &in.times, Router: view, Host: view}
 }
 
 // A forwardingView is all that forwarding sees of an Instance. Its methods take Instance.mu, at times while the caller

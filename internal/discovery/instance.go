@@ -161,11 +161,6 @@ func (in *Instance) Start() {
 	in.Goroutines.Go(in.recordLoop)
 }
 
-// unit returns the duration from which the instance derives its intervals and timeouts.
-func (in *Instance) unit() time.Duration {
-	return in.times.Unit
-}
-
 // sleepAtLeast sleeps for d or until wake is ready, but at least for minPause. It reports whether the instance still runs.
 func (in *Instance) sleepAtLeast(minPause, d time.Duration, wake <-chan struct{}) bool {
 	earliest := in.Uptime() + minPause

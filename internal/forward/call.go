@@ -40,7 +40,7 @@ func (e *Endpoint) CallLeader(ctx context.Context, call json.RawMessage, out io.
 			reason = err.Error()
 			changed = nil // a failed dial waits in any case
 		}
-		if !e.Env.Sleep(e.leaderRetryInterval(), ctx.Done(), changed) {
+		if !e.Env.Sleep(e.Times.Round, ctx.Done(), changed) {
 			return e.Env.Err()
 		}
 		if ctx.Err() != nil {

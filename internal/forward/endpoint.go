@@ -4,8 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"io"
-	"time"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
@@ -13,7 +13,7 @@ import (
 // An Endpoint sends and serves the forwarded calls of one instance.
 type Endpoint struct {
 	Env    *proc.Env     // Env.Changed must be notified when the leader changes
-	Unit   time.Duration // from which the instance derives its intervals
+	Times  *timing.Times // they only pace the attempts, so no lease depends on them
 	Router Router
 	Host   Host
 }

@@ -52,6 +52,10 @@ func (e *Endpoint) NewServiceForwarder() *ServiceForwarder {
 	return &ServiceForwarder{endpoint: e, voters: make(map[string]*voterState)}
 }
 
+// hedgeDelay is how long a dial or a hedged call has before another begins beside it. It ends neither. New calls also
+// skip a voter for this long after its dial has failed.
+func (f *ServiceForwarder) hedgeDelay() time.Duration { return f.endpoint.Times.Response }
+
 // A serviceCall is the state that the attempts of one call share. ServiceForwarder.mu guards it.
 type serviceCall struct {
 	startedAt time.Duration // uptime
@@ -180,7 +184,7 @@ func (f *ServiceForwarder) chooseLocked(call *serviceCall) (*serviceStream, erro
 	cause := "it knows no other"
 	for _, address := range voters.Addresses {
 		v := f.voters[address]
-		isFailureOld := v != nil && v.err != nil && v.failedAt < call.startedAt-f.redialDelay()
+		isFailureOld := v != nil && v.err != nil && v.failedAt < call.startedAt-f.hedgeDelay()
 		switch {
 		case slices.Contains(call.tried, address):
 		case v == nil || isFailureOld:

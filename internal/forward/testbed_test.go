@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -51,7 +52,7 @@ func (b *testbed) open(n int, serve func(*fakeInstance, *peer.Stream)) {
 	in.machine.Take(netip.MustParseAddrPort(reporttest.Addr(n)).Addr())
 	env := proc.New(proc.Config{Clock: clock.New(), Log: slog.New(slog.DiscardHandler)})
 	env.LeaseClock = env.Uptime
-	in.Endpoint = &Endpoint{Env: env, Unit: time.Second, Router: in, Host: in}
+	in.Endpoint = &Endpoint{Env: env, Times: new(timing.Derive(env)), Router: in, Host: in}
 	l, err := in.machine.Listen(":7000")
 	require.NoError(b.t, err)
 	in.transport = peer.New(peer.Config{

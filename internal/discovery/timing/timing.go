@@ -120,7 +120,7 @@ type Times struct {
 	// The intervals of the loops. A poll is the more frequent, the less it costs and the more urgently somebody waits for it.
 	AlmostUnit   time.Duration // lets a loop act once in each Unit, although its timer may fire a little early
 	ListPoll     time.Duration // between two calls of Discover, while instances wait for the list
-	Round        time.Duration // between two rounds of reports, or two attempts of the leader, while something changes
+	Round        time.Duration // between two rounds of reports, or two attempts at a step or a call, while something changes
 	ReplicaPoll  time.Duration // between two looks at the hosted replica
 	HandoverPoll time.Duration // between two looks at the members during a handover, for which the leader needs a quorum
 	CatchUpPoll  time.Duration // replaces ReplicaPoll while the leader waits for the replica to catch up
