@@ -7,7 +7,7 @@ import (
 )
 
 // plain are the packages in which a reviewer must not overlook a change of state, or misread a condition.
-var plain = []string{"internal/forward"}
+var plain = []string{"internal/discovery", "internal/discovery/...", "internal/forward"}
 
 func plainStatements(f *file) (wrong []string) {
 	if f.test || !coveredBy(plain, f.dir) {
