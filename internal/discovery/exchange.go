@@ -22,7 +22,7 @@ func (in *Instance) isSteadyLocked() bool {
 }
 
 // targetsLocked returns the addresses with which to exchange reports in this round. The table in
-// docs/design/discovery.md gives the rule. Only a founder talks to everybody, so the traffic is linear in their number.
+// docs/design/discovery-availability.md gives the rule. Only a founder talks to everybody, so the traffic is linear in their number.
 func (in *Instance) targetsLocked() (targets []string) {
 	f := &in.following
 	listed := in.list.Addresses

@@ -15,7 +15,7 @@ import (
 
 // This file has the operations with which a leader keeps the members of a cluster of identical instances
 // (Options.Discover). Such a cluster replaces replicas without end, and so forgets the removed ones. See
-// docs/design/discovery.md, "Bounded state".
+// docs/design/discovery-availability.md, "Bounded state".
 
 // RememberedIDs is the number of latest replica IDs that such a cluster remembers.
 const RememberedIDs = 128

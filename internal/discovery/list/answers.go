@@ -10,7 +10,7 @@ import (
 )
 
 // Behind several caches, a list that keeps changing is never the same at all instances. This file lets them agree on the
-// latest answer. See docs/design/discovery.md, "When the list keeps changing".
+// latest answer. See docs/design/discovery-availability.md, "When the list keeps changing".
 
 // replaces reports whether a is later than answer, provided that all its addresses have a running
 // instance. A founding checks that. members are the addresses that only an instance's own answer may show to be gone.
