@@ -104,14 +104,17 @@ func (in *Instance) learnLocked(r *report.Report, listsUs bool) {
 	if r.Running() && !f.ran {
 		if !f.adopted {
 			f.foundings++
+			in.sightings.ForgetBefore(f.cluster)
 		}
 		f.ran = true
 		in.carryover = backup.Carryover{}
 		in.replaced = cmp.Or(in.predecessor, in.replaced)
 		in.predecessor = ""
-		in.sightings.ForgetBefore(f.cluster)
 		in.Go(in.dir.RemoveUnusedReplica)
 		in.signalLocked()
+	}
+	if r.Running() {
+		in.sightings.ForgetOldBefore(f.cluster, in.list)
 	}
 	in.learnRoleLocked(r, listsUs)
 }

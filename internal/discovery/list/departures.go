@@ -33,12 +33,14 @@ type sighting struct {
 	mayFound     bool // the member has reported that it could found a cluster
 }
 
+// precedesAnswer reports whether the member had started before l was made, even if l is from a cache.
+func (s *sighting) precedesAnswer(l *List) bool { return l.AskedAt-s.since >= l.AnswerAge() }
+
 // hasDeparted reports whether l, which lacks the member, was made after the member was first listed. The member has
 // then ended, and l names whatever has succeeded it.
 func (s *sighting) hasDeparted(l *List) bool {
 	isShownByAnother := s.endedIn == l.Digest
-	cachesHaveExpired := l.AskedAt-s.since >= l.AnswerAge()
-	if isShownByAnother || cachesHaveExpired {
+	if isShownByAnother || s.precedesAnswer(l) {
 		return true
 	}
 	isNewer := func(listed string) bool { return !slices.Contains(s.answer, listed) }
@@ -70,9 +72,16 @@ func (all Sightings) SetMembers(c *report.Cluster, members map[uint64]string, no
 	}
 }
 
-// ForgetBefore drops the members of the clusters that were founded before c, which is running.
+// ForgetBefore drops the members of the clusters that were founded before c, which is running. The instance must
+// have proposed or accepted c, so that it has checked these members for that founding.
 func (all Sightings) ForgetBefore(c *report.Cluster) {
 	maps.DeleteFunc(all, func(_ memberKey, s *sighting) bool { return c.NewerThan(s.cluster) })
+}
+
+// ForgetOldBefore is like ForgetBefore for any running cluster. Wall clocks order the clusters, and may be wrong. So it
+// drops only the members that are too old for l, or any later answer, to hide them.
+func (all Sightings) ForgetOldBefore(c *report.Cluster, l *List) {
+	maps.DeleteFunc(all, func(_ memberKey, s *sighting) bool { return c.NewerThan(s.cluster) && s.precedesAnswer(l) })
 }
 
 // ForgetFounder drops the first member of c.
