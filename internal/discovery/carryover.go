@@ -34,11 +34,14 @@ func (in *Instance) restorationLocked(carryovers []*backup.Carryover) *backup.Re
 // collectCarryover waits until the hosted replica has stopped, and returns what this instance has of earlier clusters.
 // grace is that of the new cluster.
 func (in *Instance) collectCarryover(ctx context.Context, grace time.Duration) (*backup.Carryover, error) {
-	if err := in.eraseRecord(); err != nil {
+	err := in.eraseRecord()
+	// The next process must know the old members and the founder, even if this process crashes right after it accepts.
+	_ = in.writeRecord() // recordLoop reports an error
+	if err != nil {
 		return nil, err
 	}
 	c := new(backup.Carryover)
-	err := in.dir.Use(ctx, func(path string) error {
+	err = in.dir.Use(ctx, func(path string) error {
 		if datadir.StoredID(path) == 0 {
 			return nil
 		}

@@ -17,7 +17,6 @@ func (in *Instance) eraseRecord() error {
 		return in.Err()
 	}
 	err := errors.Join(in.eraseUnreadRecords(), w.file.Erase())
-	in.Changed.Notify() // recordLoop must write the known members again
 	if err == nil {
 		w.replica = nil
 		w.isResuming = false

@@ -211,6 +211,7 @@ func (in *Instance) exchangePromisesLocked(c *contact, m *report.Message) {
 		c.promisedTo = r.Instance
 		in.promises[r.Address] = in.Uptime()
 		in.revision++
+		in.Changed.Notify() // recordLoop passes the promise on to the next process
 	}
 }
 

@@ -1,0 +1,66 @@
+//go:build unix
+
+package discovery
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
+)
+
+// The clocks were set back, so the cluster that host 3 proposes looks older than the cluster that it replaces.
+func TestWallClocksMakeNoInstanceForgetAMember(t *testing.T) {
+	for _, knewOldCluster := range []bool{true, false} {
+		runInBubble(t, fmt.Sprint("knew the old cluster=", knewOldCluster), func(t *testing.T, f *fixture) {
+			a, delayed, proposed := f.open(1), leaderReport(clusterOf(5, 1, 2), 2), proposedBy(4, 3)
+			if knewOldCluster {
+				a.follow(delayed)
+			}
+			a.settle(1, 2, 3)
+			require.NoError(t, a.offer(proposed, a.report()))
+			a.follow(delayed)
+			a.hear(delayed)
+			a.settle(1, 2)
+			require.ErrorContains(t, a.offer(proposedBy(6, 2), a.report()), addr(3))
+
+			time.Sleep(timing.MaxAnswerAge)
+			a.hear(delayed)
+			require.True(t, a.sightings.Knows(proposed), "waiting makes the answer no later")
+			a.answer(1, 2)
+			a.hear(delayed)
+			require.False(t, a.sightings.Knows(proposed), "no cached answer can hide host 3 any more")
+		})
+	}
+}
+
+// The members at hosts 3 and 4 have just started. After its restart, the instance gets a cached list without one of them.
+func TestCrashAfterAnAcceptanceForgetsNoMember(t *testing.T) {
+	for name, tt := range map[string]struct{ listed, hidden int }{"an old member": {4, 3}, "the founder": {3, 4}} {
+		runInBubble(t, name, func(t *testing.T, f *fixture) {
+			a := &restartable{f: f, dir: t.TempDir(), boot: "boot", witness: f.open(2)}
+			a.start().follow(leaderReport(clusterOf(1, 1, 3), 3))
+			a.record().settle(1, 3, 4)
+			require.NoError(t, a.offer(proposedBy(2, 4), a.report()))
+			a.restart(0).settle(1, tt.listed)
+			require.ErrorContains(t, a.offer(proposedBy(3, tt.listed), a.report()), addr(tt.hidden))
+		})
+	}
+}
+
+func TestPromiseIsRecordedAtOnce(t *testing.T) {
+	runInBubble(t, "to an old member", func(t *testing.T, f *fixture) {
+		a := newRestartable(f)
+		a.Go(a.recordLoop)
+		synctest.Wait()
+		a.hear(&report.Report{Instance: "restarted", Address: addr(3), Groups: 1, Resuming: true})
+		time.Sleep(2 * timing.RecordPause)
+		a.restart(0).settle(1)
+		a.requireWaitsFor(3)
+	})
+}
