@@ -140,6 +140,15 @@ func (in *testInstance) invite(id uint64, leader *report.Report) *fakeReplica {
 	return in.requireReplica()
 }
 
+// setVotersInLog has the hosted replica report voters that no leader has announced, until its next poll.
+func (in *testInstance) setVotersInLog(hosts ...int) {
+	synctest.Wait() // a poll may be due at this moment
+	in.mu.Lock()
+	h := in.hosted
+	in.mu.Unlock()
+	in.updateState(h, report.RaftState{Voters: clusterOf(1, 1, hosts...).Voters()}, nil /* led */)
+}
+
 // offer proposes c to the instance, as a founder that has judged the given report of it.
 func (in *testInstance) offer(c *report.Cluster, judged *report.Report) error {
 	ctx, cancel := in.Clock.WithTimeout(in.Ctx, in.times.Stuck)

@@ -197,6 +197,13 @@ func TestRulesOfPromises(t *testing.T) {
 		a.observe(&late)
 		require.True(t, a.report().Resuming)
 	})
+	runInBubble(t, "promise_is_to_process/and binds anew", func(t *testing.T, f *fixture) {
+		a := newRestartable(f).restart(time.Minute)
+		a.ask(2)
+		require.True(t, a.restart(time.Minute).resumes(1, 2)) // the first promise has expired
+		a.witness.settle(2)
+		a.witness.requireWaits("may have restarted")
+	})
 }
 
 func TestRulesOfAWitness(t *testing.T) {
@@ -256,6 +263,15 @@ func TestRulesOfAShortGap(t *testing.T) {
 		a := newRestartable(f).restart(0)
 		require.False(t, a.resumes(1, 4))
 		f.open(4).answer(1, 4)
+		require.True(t, a.resumes(1, 4))
+	})
+	runInBubble(t, "all_promise/a report is no promise", func(t *testing.T, f *fixture) {
+		a := newRestartable(f).restart(0)
+		b := f.open(4)
+		b.answer(1, 4)
+		a.settle(1, 4)
+		a.hear(b.report())
+		require.True(t, a.report().Resuming)
 		require.True(t, a.resumes(1, 4))
 	})
 	runInBubble(t, "no_other_cluster", func(t *testing.T, f *fixture) {

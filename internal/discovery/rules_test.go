@@ -100,6 +100,16 @@ func TestRulesOfKnownClusters(t *testing.T) {
 		a.ask(2)
 		a.requireWaitsFor(3) // it is no quorum of these voters, but may be of later ones
 	})
+	runInBubble(t, "every_voter_counts/even if only the log has it", func(t *testing.T, f *fixture) {
+		a := f.open(1)
+		leader := leaderReport(clusterOf(1, 1, 1, 2), 2)
+		a.follow(leader)
+		a.invite(1, leader)
+		a.settle(1, 2)
+		require.Empty(t, a.report().Obstacle)
+		a.setVotersInLog(1, 2, 3)
+		require.ErrorContains(t, a.offer(proposedBy(2, 2), a.report()), addr(3))
+	})
 	runInBubble(t, "earlier_is_reported", func(t *testing.T, f *fixture) {
 		a := f.open(1)
 		a.follow(leaderReport(clusterOf(1, 1, 2), 2))
@@ -252,6 +262,15 @@ func TestRulesOfAcceptance(t *testing.T) {
 			defer close(in.invite(1, leader).failed)
 			return in.report()
 		},
+		"voters in the log": func(in *testInstance) *report.Report {
+			in.invite(1, leader)
+			defer in.setVotersInLog(1, 2)
+			return in.report()
+		},
+		"cluster is replaced": after(func(in *testInstance) {
+			in.hear(&report.Report{Address: addr(3), Groups: 1, Replaced: leader.Cluster.ID})
+		}),
+		"address": after(func(in *testInstance) { in.setAddress(addr(3)) }),
 		"process": func(in *testInstance) *report.Report {
 			return &report.Report{Instance: "its predecessor", Revision: in.report().Revision}
 		},
@@ -267,6 +286,16 @@ func TestRulesOfAcceptance(t *testing.T) {
 			require.NoError(t, a.offer(c, a.report()))
 		})
 	}
+	runInBubble(t, "report_is_compared/founder gives up", func(t *testing.T, f *fixture) {
+		a := f.open(1)
+		a.settle(1)
+		a.requireFounds().stallClose(t) // the end of the replica would change the report too
+		a.settle(1, 2)
+		judged := a.report()
+		require.Empty(t, judged.Obstacle)
+		a.hear(&report.Report{Address: addr(2), Groups: 1, Cluster: judged.Cluster, Rival: addr(3)})
+		require.ErrorContains(t, a.offer(proposedBy(2, 2), judged), "has changed")
+	})
 	runInBubble(t, "accepting_stops", func(t *testing.T, f *fixture) {
 		a := f.open(1)
 		a.follow(leader)
@@ -298,5 +327,20 @@ func TestRulesOfHosting(t *testing.T) {
 		first, second := run(), run()
 		require.Empty(t, second.inherited)
 		require.NotEqual(t, first.cfg.Engine.Cluster, second.cfg.Engine.Cluster, "their replicas must reject each other")
+	})
+	runInBubble(t, "never_runs_twice/after an invitation", func(t *testing.T, f *fixture) {
+		a := f.open(1)
+		leader := leaderReport(clusterOf(1, 1, 1, 2), 2)
+		a.follow(leader)
+		first := a.invite(1, leader)
+		close(first.failed)
+		time.Sleep(a.times.MaxHostBackoff)
+		require.DirExists(t, first.cfg.Engine.Dir)
+
+		c := clusterOf(1, 2, 2, 3)
+		c.Members[1].Address = addr(1)
+		leader = leaderReport(c, 2)
+		a.hear(leader)
+		require.Empty(t, a.invite(3, leader).inherited)
 	})
 }
