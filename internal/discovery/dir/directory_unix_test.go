@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/testing/reporttest"
@@ -116,4 +117,27 @@ func TestFileThatIsPutBackHasChanged(t *testing.T) {
 	written = written.Add(20 * time.Millisecond) // the directory's may be a tick later
 	require.False(t, hasChangedSince(dir, written.Add(time.Hour)))
 	testenv.Eventually(t, "the change is seen", func() bool { return os.Chtimes(file, hourAgo, hourAgo) == nil && hasChangedSince(dir, written) })
+}
+
+// The kernel sets a file's change time, so this test waits for timing.MaxRecordLag.
+func TestReplicaThatChangesAfterItsRecordIsRefused(t *testing.T) {
+	testenv.SkipRealTime(t)
+	dir := t.TempDir()
+	replica := filepath.Join(dir, ReplicaDirName)
+	require.NoError(t, os.Mkdir(replica, 0o700))
+	own := Owner{Boot: "boot"}
+	recorded := &ReplicaRecord{Cluster: new(report.Cluster), Manifest: ManifestVersion(replica)}
+	var file RecordFile
+	defer file.Close()
+	require.NoError(t, file.Write(dir, Record{Owner: own, Replica: recorded}))
+	r, refusal := ReadRecord(dir, own)
+	require.Empty(t, refusal)
+
+	testenv.Eventually(t, "the replica is refused", func() bool {
+		require.NoError(t, os.WriteFile(filepath.Join(replica, "segment"), []byte("put back"), 0o600))
+		r, refusal = ReadRecord(dir, own)
+		return refusal != ""
+	})
+	require.Contains(t, refusal, "files have changed")
+	require.Nil(t, r.Replica)
 }
