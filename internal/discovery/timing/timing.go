@@ -3,8 +3,8 @@
 // The constants describe the world outside the process, such as DNS caches and disks. [Times] has the durations that
 // follow the election timeout.
 //
-// A duration that is marked "Safety" is part of the argument in docs/design/discovery.md. Instances of other releases
-// rely on it, so it must not change.
+// A duration that is marked "Safety" is part of a rule or a guard in docs/design/discovery.md. Instances of other
+// releases rely on it, so it must not change.
 package timing
 
 import (
@@ -24,10 +24,11 @@ const (
 	SampleTime = 3 * MaxAnswerAge
 	// SteadyListPolls is how many times Times.ListPoll a steady instance waits between two calls of Discover.
 	SteadyListPolls = 4
-	// ListMemory is how long an address is remembered after it has left the list. It covers five lookups of a steady instance.
+	// ListMemory is how long an address is remembered after it has left the list. By default, a steady instance
+	// reads its list five times in that time.
 	ListMemory = 10 * time.Second
-	// OutageMemory replaces ListMemory while no cluster runs, for the addresses that do not respond. A crashed pod has
-	// restarted by then.
+	// OutageMemory replaces ListMemory while no cluster runs, for the addresses that do not respond. A cluster may
+	// still run at such an address. The value outlasts the delay of a crash loop.
 	OutageMemory = 2 * maxRestartDelay
 )
 
@@ -45,6 +46,7 @@ const (
 // The directory.
 const (
 	// RecordInterval is the longest time between two records. It is well below Times.ShortGap, which it uses up.
+	// Shutdown waits as long for the last record.
 	RecordInterval = time.Second
 	// RecordPause is the shortest time between two records. It turns a burst of changes into one write.
 	RecordPause = RecordInterval / 50
@@ -103,10 +105,11 @@ type Times struct {
 	// Unreachable is the silence after which an instance counts as unreachable, on a machine that is not overloaded.
 	Unreachable time.Duration
 	// Patience is how long the leader waits for a better choice of voters, and how long an idle contact is kept. By then, a
-	// silent instance has counted as unreachable for a while.
+	// silent instance has counted as unreachable for a while. It is also the first timeout for a change of the members.
 	Patience time.Duration
 	// Stuck is how long to wait for something that should take a moment: for voters that all respond to elect a leader, for
-	// the responses to a proposal, and for a vote to be handed over.
+	// the responses to a proposal, for the lookup of a name, and for a vote to be handed over. An instance assumes for as
+	// long that its silent cluster may still be running.
 	Stuck time.Duration
 	// RolloutWait is how long only silent addresses must block a founding before a probe passes. By then the list has dropped
 	// the instances that had ended, and the leader of a running cluster has called this instance.
@@ -114,11 +117,11 @@ type Times struct {
 	// MinHostBackoff and MaxHostBackoff bound how long an instance hosts no replica after one has failed. Each attempt uses up
 	// a replica ID.
 	MinHostBackoff, MaxHostBackoff time.Duration
-	// MinLogRepeat is the shortest time between two lines about the same wait. It is longer than a founding takes.
+	// MinLogRepeat is the shortest time between two lines about the same wait. A normal founding ends sooner.
 	MinLogRepeat time.Duration
 
 	// The intervals of the loops. A poll is the more frequent, the less it costs and the more urgently somebody waits for it.
-	AlmostUnit   time.Duration // lets a loop act once in each Unit, although its timer may fire a little early
+	AlmostUnit   time.Duration // lets a loop act once in each Unit, although two rounds may be a little less apart
 	ListPoll     time.Duration // between two calls of Discover, while instances wait for the list
 	Round        time.Duration // between two rounds of reports, or two attempts at a step or a call, while something changes
 	ReplicaPoll  time.Duration // between two looks at the hosted replica
