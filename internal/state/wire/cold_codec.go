@@ -26,14 +26,17 @@ func newEncoder(b []byte) encoder {
 // array starts an array of n elements.
 func (e encoder) array(n int) { mustEncode(e.lib.EncodeArrayLen(n)) }
 
-// values writes each value, which must be a uint64, an int64, a string or a bool. Convert a named type first, because
-// the library would store the result of a method such as MarshalText.
-func (e encoder) values(values ...any) { mustEncode(e.lib.EncodeMulti(values...)) }
+// These methods allocate nothing, unlike record. They write what grows with the number of sessions, since the state
+// machine is locked while the head of a snapshot is encoded.
+func (e encoder) uint(v uint64)   { mustEncode(e.lib.EncodeUint(v)) }
+func (e encoder) int(v int64)     { mustEncode(e.lib.EncodeInt(v)) }
+func (e encoder) string(v string) { mustEncode(e.lib.EncodeString(v)) }
 
-// record writes an array of values.
+// record writes an array of fields, each of which must be a uint64, an int64, a string or a bool. Convert a named type
+// first, because the library would store the result of a method such as MarshalText.
 func (e encoder) record(fields ...any) {
 	e.array(len(fields))
-	e.values(fields...)
+	mustEncode(e.lib.EncodeMulti(fields...))
 }
 
 // shared writes a record that log entries also contain, with the code that writes it there.

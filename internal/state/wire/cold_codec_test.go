@@ -7,8 +7,11 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // readBackupHeaders reads a backup's header and that of its first group, from blocks with correct checksums.
@@ -76,9 +79,9 @@ func TestDeclaredLengthOfAListAllocatesNothing(t *testing.T) {
 func TestDecoderAndReaderTakeTurns(t *testing.T) {
 	const large = uint64(math.MaxUint64)
 	e := newEncoder(nil)
-	e.values(large)
+	e.uint(large)
 	e.shared(func(w writer) { w.string("between") })
-	e.values("last")
+	e.string("last")
 	input := e.buf.Bytes()
 
 	for _, src := range []io.Reader{bytes.NewReader(input), iotest.OneByteReader(bytes.NewReader(input))} {
@@ -89,4 +92,20 @@ func TestDecoderAndReaderTakeTurns(t *testing.T) {
 		require.Equal(t, "last", d.text(MaxName, "name"))
 		require.NoError(t, r.err)
 	}
+}
+
+func headWithSessions(n uint64) SnapshotHead {
+	registry := new(sessions.Registry)
+	registry.Restore(sessions.Process{Replica: 1, Epoch: 1})
+	for seq := range n {
+		registry.Open(sessions.Session{ID: sessions.ID{Replica: 1, Epoch: 1, Seq: seq + 1}, TTL: time.Minute, Owner: "owner", OpenedAt: 1 << 40})
+	}
+	return SnapshotHead{Registry: registry}
+}
+
+// The state machine is locked while its head is encoded.
+func TestHeadNeedsNoAllocationPerSession(t *testing.T) {
+	const n = 1000
+	head := headWithSessions(n)
+	require.Less(t, testing.AllocsPerRun(1, func() { AppendHead(nil, head) }), float64(n/10))
 }

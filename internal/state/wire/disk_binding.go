@@ -34,7 +34,7 @@ func (e encoder) diskBindings(all []DiskBinding) {
 	e.array(len(all))
 	for _, b := range all {
 		e.array(diskBindingFields)
-		e.values(b.Replica)
+		e.uint(b.Replica)
 		e.shared(func(w writer) { w.id128(b.DiskID) })
 	}
 }

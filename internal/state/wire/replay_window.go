@@ -38,9 +38,9 @@ func (e encoder) replayWindow(x *ReplayWindow) {
 		return
 	}
 	e.array(1 + len(x.Bits))
-	e.values(x.Highest)
+	e.uint(x.Highest)
 	for _, word := range x.Bits {
-		e.values(word)
+		e.uint(word)
 	}
 }
 

@@ -64,7 +64,7 @@ func (e encoder) serviceSessions(all []ServiceSession) {
 	e.array(len(all))
 	for _, s := range all {
 		e.array(4)
-		e.values(s.Client)
+		e.uint(s.Client)
 		e.replayWindow(s.Used)
 		e.array(len(s.Lost))
 		for _, x := range s.Lost {

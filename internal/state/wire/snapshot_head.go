@@ -56,9 +56,9 @@ func headFields(version byte) int {
 func AppendHead(b []byte, h SnapshotHead) []byte {
 	e := newEncoder(b)
 	e.array(headFields(max(h.Level, BaseVersion)))
-	e.values(uint64(h.Token))
+	e.uint(uint64(h.Token))
 	e.registry(h.Registry)
-	e.values(uint64(h.Queues))
+	e.uint(uint64(h.Queues))
 	e.jobs(h.Jobs)
 	if h.Level >= 3 {
 		e.optionalOrigin(h.Origin)
@@ -135,15 +135,23 @@ func (e encoder) registry(registry *sessions.Registry) {
 	e.array(n)
 	for p := range registry.Processes() {
 		e.array(processFields(p))
-		e.values(p.Replica, p.Epoch, p.Renewal, p.Batch, p.Claimed) // Claimed is the number of the last lock request
+		e.uint(p.Replica)
+		e.uint(p.Epoch)
+		e.uint(p.Renewal)
+		e.uint(p.Batch)
+		e.uint(p.Claimed) // number of the process's last lock request
 		e.array(p.Len())
 		for s := range p.Sessions() {
-			e.record(s.ID.Seq, millis(s.TTL), s.Owner, s.OpenedAt)
+			e.array(4)
+			e.uint(s.ID.Seq)
+			e.uint(millis(s.TTL))
+			e.string(s.Owner)
+			e.int(s.OpenedAt)
 		}
 		// Only a client has these fields. The ID alone does not show that p is a client: older software versions let an
 		// ordinary replica have an ID in the range of client numbers.
 		if IsEnrolledClient(p) {
-			e.values(millis(p.TTL))
+			e.uint(millis(p.TTL))
 			e.shared(func(w writer) { w.id128(p.Key) })
 		}
 	}
