@@ -102,6 +102,12 @@ func TestRulesOfTheRecord(t *testing.T) {
 		require.NoError(t, a.offer(proposedBy(2, 2), a.report()))
 		require.False(t, a.restart(0).resumes(1, 2))
 	})
+	runInBubble(t, "accepting_erases/while resuming", func(t *testing.T, f *fixture) {
+		a := newRestartable(f).restart(time.Second) // a running replica would write the record as it stops
+		a.settle(1, 2)
+		require.NoError(t, a.offer(proposedBy(2, 2), a.report()))
+		require.False(t, a.restart(0).resumes(1, 2))
+	})
 	runInBubble(t, "accepting_erases/or waits", func(t *testing.T, f *fixture) {
 		a := newRestartable(f)
 		require.NoError(t, a.recorder.file.Break())
@@ -357,6 +363,15 @@ func TestRulesOfErasingWithStaysListed(t *testing.T) {
 		other.settle(5)
 		other.requireFounds()
 		require.False(t, a.start().resumes(1, 3))
+	})
+	runInBubble(t, "unread_is_erased/without a boot ID", func(t *testing.T, f *fixture) {
+		a := newRestartable(f, staysListed)
+		boot := a.boot
+		a.boot = "" // so the process writes no record over the former record
+		a.restart(0).settle(1, 2)
+		require.NoError(t, a.offer(proposedBy(2, 2), a.report()))
+		a.boot = boot
+		require.False(t, a.restart(0).resumes(1, 3))
 	})
 	for name, place := range map[string]func(*restartable){"Dir": func(*restartable) {}, "temporary": inTemporaryDir} {
 		runInBubble(t, "unread_is_erased/"+name, func(t *testing.T, f *fixture) {

@@ -130,6 +130,27 @@ func TestRulesOfKnownClusters(t *testing.T) {
 		a.settle(1, 2)
 		require.ErrorContains(t, a.offer(proposedBy(3, 2), a.report()), addr(3))
 	})
+	runInBubble(t, "later_is_reported/after an acceptance of an earlier cluster", func(t *testing.T, f *fixture) {
+		a := f.open(1)
+		a.settle(1, 2, 3)
+		require.NoError(t, a.offer(proposedBy(2, 3), a.report()))
+		a.settle(1, 2, 3)
+		require.NoError(t, a.offer(proposedBy(1, 2), a.report()))
+		a.hear(leaderReport(clusterOf(1, 1, 2), 2))
+		a.settle(1, 2)
+		require.ErrorContains(t, a.offer(proposedBy(3, 2), a.report()), addr(3))
+	})
+	runInBubble(t, "later_is_reported/however old its members are", func(t *testing.T, f *fixture) {
+		a := f.open(1)
+		a.settle(1, 2, 3)
+		require.NoError(t, a.offer(proposedBy(2, 3), a.report()))
+		time.Sleep(timing.MaxAnswerAge)
+		a.follow(leaderReport(clusterOf(1, 1, 2), 2))
+		a.settle(1, 2)
+		// Neither instance lists the other, so only its cluster shows that host 4 is of this deployment.
+		a.observe(&report.Message{Report: voterReport(clusterOf(2, 1, 3, 4), 4)})
+		require.ErrorContains(t, a.offer(proposedBy(3, 2), a.report()), addr(4)+" is running, but is missing")
+	})
 	runInBubble(t, "a recent quorum forbids a founding", func(t *testing.T, f *fixture) {
 		a := f.open(1)
 		a.settle(1, 2)
