@@ -64,3 +64,39 @@ func TestPromiseIsRecordedAtOnce(t *testing.T) {
 		a.requireWaitsFor(3)
 	})
 }
+
+// Host 3 has long been a member, and host 4 is none.
+func TestRestartKeepsAPromise(t *testing.T) {
+	for name, tt := range map[string]struct {
+		promisedTo int
+		then       func(*restartable)
+	}{
+		"to an instance that is no known member": {4, func(*restartable) {}},
+		"through a second restart":               {4, func(a *restartable) { a.record().restart(0) }},
+		"although a report has the member's former age": {3, func(a *restartable) {
+			a.leader.Sightings = map[uint64]report.Sighting{3: {Age: time.Hour}}
+			a.follow(a.leader)
+		}},
+	} {
+		runInBubble(t, name, func(t *testing.T, f *fixture) {
+			a := &restartable{f: f, dir: t.TempDir(), boot: "boot", leader: leaderReport(clusterOf(1, 1, 3), 3), witness: f.open(2)}
+			a.start()
+			if tt.promisedTo == 3 {
+				a.follow(a.leader)
+			}
+			time.Sleep(time.Hour)
+			a.hear(&report.Report{Instance: "restarted", Address: addr(tt.promisedTo), Groups: 1, Resuming: true})
+			expiry := time.Now().Add(timing.MaxAnswerAge)
+			tt.then(a.record().restart(10 * time.Second))
+			a.settle(1)
+			time.Sleep(time.Until(expiry) - time.Millisecond)
+			a.answer(1)
+			a.requireWaits("may have restarted")
+			require.ErrorContains(t, a.offer(proposedBy(2, 2), a.report()), "may have restarted")
+
+			time.Sleep(2 * time.Millisecond)
+			a.answer(1)
+			a.requireFounds()
+		})
+	}
+}

@@ -38,7 +38,7 @@ func (in *Instance) founderLocked() string {
 	return in.list.Addresses[0]
 }
 
-// cannotFoundLocked returns report.CannotFound.
+// cannotFoundLocked returns the field CannotFound of the instance's report.
 func (in *Instance) cannotFoundLocked() bool {
 	return in.cfg.Engine.Join || in.Uptime() < in.hostAfter || in.defersFoundingLocked()
 }
@@ -85,7 +85,7 @@ func (in *Instance) obstacleLocked() string {
 	case !l.Settled(settle):
 		return health.Advise("the discovery list is new or has just changed", fmt.Sprintf("Wait: the list must stay the same for %v", settle))
 	}
-	return in.omissionLocked(in.sightings)
+	return cmp.Or(in.omissionLocked(in.sightings), in.formerPromises.Obstacle(l, in.nameOf))
 }
 
 // omissionLocked names an instance that the list lacks although it may be running, or returns "".

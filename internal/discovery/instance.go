@@ -84,12 +84,13 @@ type Instance struct {
 	hurried     bool                // see report.Report
 	logsOutage  bool                // the last result of AssessClient was an outage, which the client logs
 
-	formerAge  time.Duration // the age that the former process has recorded
-	crashes    int           // of the former processes in a row; see recentCrashesLocked
-	formerKeys []string      // and its keys, until the client has them
-	resuming   *resumption
-	promises   list.Promises
-	absentAt   time.Duration // the latest uptime at which it was unlisted or paused, and so may have missed a founding
+	formerAge      time.Duration // the age that the former process has recorded
+	crashes        int           // of the former processes in a row; see recentCrashesLocked
+	formerKeys     []string      // and its keys, until the client has them
+	formerPromises list.Promises // and its promises, which forbid a founding but no resumption
+	resuming       *resumption
+	promises       list.Promises
+	absentAt       time.Duration // the latest uptime at which it was unlisted or paused, and so may have missed a founding
 
 	following   following
 	predecessor string // ID of the cluster that it gave up for a founding, until it follows one that runs
@@ -113,17 +114,18 @@ type Instance struct {
 func New(cfg Config) (*Instance, error) {
 	hostname, _ := os.Hostname() // without one, the address names the instance
 	in := &Instance{
-		Env:       proc.New(cfg.Process),
-		cfg:       cfg,
-		id:        rand.Text(),
-		label:     report.Label{Host: cmp.Or(cfg.Engine.Host, hostname)},
-		names:     newHostnames(),
-		contacts:  make(map[string]*contact),
-		sightings: make(list.Sightings),
-		promises:  make(list.Promises),
-		wake:      make(chan struct{}, 1),
-		replan:    make(chan struct{}, 1),
-		joined:    make(chan struct{}),
+		Env:            proc.New(cfg.Process),
+		cfg:            cfg,
+		id:             rand.Text(),
+		label:          report.Label{Host: cmp.Or(cfg.Engine.Host, hostname)},
+		names:          newHostnames(),
+		contacts:       make(map[string]*contact),
+		sightings:      make(list.Sightings),
+		promises:       make(list.Promises),
+		formerPromises: make(list.Promises),
+		wake:           make(chan struct{}, 1),
+		replan:         make(chan struct{}, 1),
+		joined:         make(chan struct{}),
 	}
 	in.times = timing.Derive(in.Env)
 	in.list = list.New(in.times.AnswerAge)

@@ -2,6 +2,7 @@ package discovery
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -12,15 +13,23 @@ import (
 // A restarted process must know the members that the former process knew. Otherwise a cached list that lacks them lets it
 // bootstrap a second cluster. See docs/design/discovery.md, "A restart keeps the known members".
 
-// knownMembersLocked returns the members to record, or nil if there are none.
+// knownMembersLocked returns the members and promises to record, or nil if there are none.
 func (in *Instance) knownMembersLocked() *dir.KnownMembers {
-	if len(in.sightings) == 0 {
+	promises := maps.Clone(in.promises)
+	for address, at := range in.formerPromises {
+		promises.Add(address, at)
+	}
+	promises.DropExpired(in.list)
+	if len(in.sightings) == 0 && len(promises) == 0 {
 		return nil
 	}
-	known := new(dir.KnownMembers)
+	known := &dir.KnownMembers{Promises: make(map[string]time.Duration)}
+	for address, at := range promises {
+		known.Promises[address] = in.Uptime() - at
+	}
 	for _, m := range in.sightings.Members() {
 		startedAt := m.Since
-		if restartedAt, ok := in.promises[m.Address]; ok { // the next process must keep this promise too
+		if restartedAt, ok := in.promises[m.Address]; ok {
 			startedAt = max(startedAt, restartedAt)
 		}
 		c := *m.Cluster
@@ -34,8 +43,8 @@ func (in *Instance) knownMembersLocked() *dir.KnownMembers {
 	return known
 }
 
-// loadKnownMembers reads the members that the former process at address has recorded. They can only prevent a bootstrap
-// or a resumption, so they also count after a reboot, or if the directory is a copy.
+// loadKnownMembers reads the members and promises that the former process at address has recorded. They can only prevent
+// a bootstrap or a resumption, so they also count after a reboot, or if the directory is a copy.
 func (in *Instance) loadKnownMembers(address string) {
 	r := in.formerRecord
 	if r == nil || r.Owner.Cluster != in.Cluster || r.Owner.Address != address {
@@ -53,6 +62,9 @@ func (in *Instance) loadKnownMembers(address string) {
 
 	in.mu.Lock()
 	defer in.mu.Unlock()
+	for promisedTo, age := range known.Promises {
+		in.formerPromises.Add(promisedTo, recordedAt-age)
+	}
 	for _, m := range known.Members {
 		in.sightings.AddRecorded(list.Member{Cluster: &m.Cluster, ID: m.ID, Address: m.Address, Since: recordedAt - m.Age, MayFound: m.MayFound})
 	}

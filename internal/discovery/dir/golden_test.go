@@ -2,6 +2,7 @@ package dir
 
 import (
 	"testing"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/testing/reporttest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -24,4 +25,8 @@ func TestGoldenListing(t *testing.T) {
 	testenv.RequireReleasedJSON(t, "testdata/listing-1.json", Record{
 		Crashes: 1, Listing: &Listing{NetNamespace: 2, Since: 3}, Replica: &ReplicaRecord{RanFor: 4, Opening: "flag"},
 	})
+}
+
+func TestGoldenPromises(t *testing.T) {
+	testenv.RequireReleasedJSON(t, "testdata/promises-1.json", KnownMembers{Promises: map[string]time.Duration{"a:1": 2}, LeaseClock: 3, Clock: 4})
 }

@@ -6,11 +6,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 )
 
-// KnownMembers is the part of a record that has the instance's sightings.
+// KnownMembers is the part of a record that has the instance's sightings and promises.
 type KnownMembers struct {
 	Members []KnownMember `json:"members"`
+	// Promises has, by address, the age of each promise that still binds. The address need not be a member's.
+	Promises map[string]time.Duration `json:"promises,omitempty"`
 
-	// The time at which the members had their ages.
+	// The time at which the members and promises had their ages.
 	LeaseClock time.Duration `json:"lease_clock"`
 	Clock      int64         `json:"clock"` // in Unix milliseconds
 }

@@ -13,9 +13,21 @@ import (
 // left the list during the gap, and an answer from that time would pass for proof that its replica has ended.
 type Promises map[string]time.Duration
 
+// Add notes a promise, unless a later promise was made to the same address.
+func (all Promises) Add(address string, at time.Duration) {
+	if latest, ok := all[address]; !ok || at > latest {
+		all[address] = at
+	}
+}
+
+// DropExpired drops the promises that l is too late to break, even if l is from a cache.
+func (all Promises) DropExpired(l *List) {
+	maps.DeleteFunc(all, func(_ string, at time.Duration) bool { return l.AskedAt-at >= l.AnswerAge() })
+}
+
 // Obstacle names a promise that forbids a founding by l, or returns "".
 func (all Promises) Obstacle(l *List, nameOf func(address string) string) string {
-	maps.DeleteFunc(all, func(_ string, at time.Duration) bool { return l.AskedAt-at >= l.AnswerAge() })
+	all.DropExpired(l)
 	for _, address := range slices.Sorted(maps.Keys(all)) {
 		if !l.Has(address) {
 			return health.Advise(nameOf(address)+" is not listed, but may have restarted since DNS cached the discovery list",
