@@ -15,7 +15,7 @@ import (
 // A contact is what this instance knows of another address. Instance.mu guards it, and its times are uptimes.
 type contact struct {
 	report          *report.Report  // the latest one; nil before the first
-	listsUs         bool            // message.ListsYou of that report
+	listsUs         bool            // Message.ListsYou of that report
 	listsOurCluster bool            // and its ListsYourCluster
 	promise         *report.Promise // and its Promise, if that is to this process
 	promisedTo      string          // the latest process at the address to which this instance has made one

@@ -39,7 +39,7 @@ type following struct {
 // quiet returns for how long the cluster has had its chance to report a quorum, and has not.
 func (f *following) quiet(now time.Duration) time.Duration { return now - max(f.quorumAt, f.since) }
 
-// RecentVoters returns the highest number of voters that the cluster has had within timing.ProvenAge.
+// recentVoters returns the highest number of voters that the cluster has had within timing.ProvenAge.
 func (f *following) recentVoters(now time.Duration) int {
 	most := len(f.cluster.Voters())
 	for voters, at := range f.hadVotersAt {
@@ -125,7 +125,7 @@ func (in *Instance) learnRoleLocked(r *report.Report, listsUs bool) {
 	h := in.hosted
 	announced := new(report.Roles)
 	isFromLeader := r.Address == f.leader && r.HasQuorum()
-	knowsNoRoles := r.Address != in.address && r.NeedsVote() // a leader of that release has no newcomers
+	knowsNoRoles := r.Address != in.address && r.NeedsVote() // a leader of release 6691710f has no newcomers
 	if isFromLeader && (r.Replica.Roles != nil || knowsNoRoles) {
 		announced = cmp.Or(r.Replica.Roles, announced)
 		if h != nil {

@@ -37,8 +37,8 @@ func (in *Instance) Shutdown(ctx context.Context) error {
 	}
 }
 
-// Hurry is called when Shutdown has less than a second left. After timing.HurryDelay, it tells the leader to stop waiting for a
-// better substitute.
+// Hurry is called when Shutdown has less than a second left. After timing.HurryDelay, it tells the leader to stop
+// waiting for a better substitute.
 func (in *Instance) Hurry() {
 	in.Go(func() {
 		if !in.Sleep(timing.HurryDelay) {

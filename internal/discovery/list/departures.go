@@ -47,8 +47,8 @@ func (s *sighting) hasDeparted(l *List) bool {
 	return s.answer != nil && slices.ContainsFunc(l.Addresses, isNewer)
 }
 
-// Sightings has the members of each cluster that an instance has followed, until it sees a later cluster run. Forgetting
-// one sooner would let the instance agree to a second cluster after its own proposal, or a delayed report, has moved it on.
+// Sightings has the members of each cluster that an instance has followed, since a failed proposal or a delayed report can
+// move the instance away from a cluster that still runs. See docs/design/discovery.md, "When an instance forgets a cluster".
 type Sightings map[memberKey]*sighting
 
 // SetMembers records the present members of c, given as addresses by replica ID.
