@@ -149,6 +149,7 @@ func New(cfg Config) (*Instance, error) {
 		in.Abort()
 		return nil, err
 	}
+	in.recorder.open(in.dir)
 	return in, nil
 }
 

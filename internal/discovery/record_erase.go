@@ -16,7 +16,10 @@ func (in *Instance) eraseRecord() error {
 	if in.Ctx.Err() != nil { // the file may be closed
 		return in.Err()
 	}
-	err := errors.Join(in.eraseUnreadRecords(), w.file.Erase())
+	orphansErr := in.eraseOrphanRecords()
+	openErr := w.file.OpenUnread(in.dir)
+	eraseErr := w.file.Erase()
+	err := errors.Join(orphansErr, openErr, eraseErr)
 	if err == nil {
 		w.replica = nil
 		w.isResuming = false
@@ -34,13 +37,13 @@ func (in *Instance) eraseRecord() error {
 	return nil
 }
 
-// eraseUnreadRecords erases the records that this process has not taken over. The caller must hold recorder.mu.
-func (in *Instance) eraseUnreadRecords() error {
+// eraseOrphanRecords erases the records in the temporary directories that this process has not taken over.
+func (in *Instance) eraseOrphanRecords() error {
 	in.mu.Lock()
 	address := in.address
 	in.mu.Unlock()
 	if err := in.dir.EraseOrphanRecords(in.owner(address), in.cfg.Engine.NetNamespace); err != nil && in.cfg.Engine.StaysListed {
 		return err
 	}
-	return in.recorder.file.EraseUnopened(in.dir)
+	return nil
 }

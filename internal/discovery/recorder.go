@@ -17,6 +17,14 @@ type recorder struct {
 	hasFormerListing bool // the file may still have the listing of a former process
 }
 
+// open opens the record at the start of the process. If the directory were lost before that, the instance could never
+// erase the record, and with StaysListed it would refuse every founding.
+func (w *recorder) open(d *dir.Directory) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	_ = w.file.OpenUnread(d) // eraseRecord tries again, and reports the error
+}
+
 func (w *recorder) close() (isResuming bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

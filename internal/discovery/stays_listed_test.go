@@ -3,6 +3,7 @@
 package discovery
 
 import (
+	"os"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -64,5 +65,38 @@ func TestStaysListedGivesTheOthersTimeToAnswer(t *testing.T) {
 			synctest.Wait()
 		}
 		require.Len(t, a.opened, 1)
+	})
+}
+
+// The directory goes before the list has given the process its address, so the process has not read the record yet.
+func TestLossOfAnUnreadDirectoryBlocksNoFounding(t *testing.T) {
+	startWithoutAddress := func(a *restartable) {
+		a.kill()
+		a.testInstance = a.f.open(1, func(cfg *Config) {
+			cfg.Engine.Address = ""
+			cfg.Engine.Dir = a.dir
+			cfg.Engine.BootID = a.boot
+			cfg.Engine.StaysListed = true
+			cfg.Engine.NetNamespace = a.namespace
+		})
+	}
+	requireAccepts := func(a *restartable) {
+		a.setAddress(addr(1))
+		a.settle(1, 2)
+		require.NoError(a.t, a.offer(proposedBy(2, 2), a.report()))
+	}
+	runInBubble(t, "it is removed", func(t *testing.T, f *fixture) {
+		a := newRestartable(f, staysListed)
+		startWithoutAddress(a)
+		require.NoError(t, os.RemoveAll(a.dir))
+		requireAccepts(a)
+	})
+	runInBubble(t, "it is moved, and returns", func(t *testing.T, f *fixture) {
+		a := newRestartable(f, staysListed)
+		startWithoutAddress(a)
+		require.NoError(t, os.Rename(a.dir, a.dir+".moved"))
+		requireAccepts(a)
+		require.NoError(t, os.Rename(a.dir+".moved", a.dir))
+		require.False(t, a.restart(0).resumes(1, 3), "its cluster was replaced")
 	})
 }

@@ -72,8 +72,9 @@ func (f *RecordFile) Erase() error {
 	return f.file.Truncate(0)
 }
 
-// EraseUnopened erases the record in Options.Dir, if this process has not opened it.
-func (f *RecordFile) EraseUnopened(d *Directory) error {
+// OpenUnread opens the file in Options.Dir, unless a file is open already. Erase then reaches the record of a former
+// process, even if this process never reads it.
+func (f *RecordFile) OpenUnread(d *Directory) error {
 	if f.file != nil || d.isTemporary() {
 		return nil
 	}
@@ -81,10 +82,7 @@ func (f *RecordFile) EraseUnopened(d *Directory) error {
 	if path == "" {
 		return removedError(d.path) // only the path of a temporary directory changes
 	}
-	if err := f.open(path); err != nil {
-		return err
-	}
-	return f.Erase()
+	return f.open(path)
 }
 
 // Close closes the file, and keeps its record.
