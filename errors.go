@@ -62,6 +62,9 @@ var (
 	// call took effect. An acquire is undone, however: if it took the lock, the lock is released. A request that was
 	// not sent yet is dropped.
 	//
+	// A client or an instance allows an election timeout for a change of its leader or its link, unless it knows of an
+	// outage.
+	//
 	// errors.As finds a *NoQuorumError, which lists the unreachable replicas and the reasons. On a client (a node
 	// without a replica), that list is available once the replica that serves the client has reported it.
 	//

@@ -257,7 +257,11 @@ func (c *SlotClient) OwnerChanged(owner uint64) {
 // InContact implements session.Backend. A link that is being opened or replaced is no outage, unless that takes long.
 func (c *SlotClient) InContact(group int) bool {
 	m := c.Manager
-	return c.Conn.InContact(group) || c.ReconnectedSince(m.LeaseClock()-m.ResponseTimeout()) && c.cfg.Parent.AllGroupsInContact()
+	if c.Conn.InContact(group) {
+		return true
+	}
+	isReplacingLink := c.ReconnectedSince(m.LeaseClock() - m.ResponseTimeout())
+	return isReplacingLink && !c.cfg.Parent.HasLostContact()
 }
 
 // slack returns the extra time to add to the timeout of an operation. wakeups is the number of times that a goroutine

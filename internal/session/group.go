@@ -32,6 +32,7 @@ type Group struct {
 
 	// Manager.Mu guards the fields below. It is acquired after the state machine's lock.
 	leader, term           uint64
+	nextLeaderDue          time.Duration   // the uptime until which a handover may explain that there is no leader
 	attemptCtx             context.Context // bounds the current attempts to propose, if any; canceled when the leader or connection changes
 	cancelAttempts         context.CancelFunc
 	calls                  callTable
@@ -71,7 +72,12 @@ func (g *Group) SetLeaderLocked(replica, term uint64) bool {
 		return false
 	}
 	g.manager.stats.recordLeader(g.leader, replica)
-	if g.leader, g.term = replica, term; replica != 0 {
+	if g.leader != 0 {
+		g.nextLeaderDue = g.manager.Uptime() + g.manager.handoverTime
+	}
+	g.leader = replica
+	g.term = term
+	if replica != 0 {
 		g.resendLocked()
 	}
 	return true

@@ -99,6 +99,10 @@ type roleConfig struct {
 	pipelineDefaultOpen bool
 
 	strictInContact func() bool // in a slot, whether the strict tier has a quorum; otherwise nil
+
+	// handoverTime is how long a client may lack a leader or a link before its calls blame the cluster. It is 0 in a replica
+	// and in a slot, whose backends decide that alone.
+	handoverTime time.Duration
 }
 
 // New returns the session manager of a process that has a copy of the log. It sends nothing before Start is called.

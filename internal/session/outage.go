@@ -45,7 +45,7 @@ func (m *Manager) ResponseTimeout() time.Duration {
 // unresponsive reports whether the group appears to be down: there is no contact with a quorum, or a proposal has not
 // been applied within ResponseTimeout.
 func (g *Group) unresponsive() bool {
-	if !g.manager.backend.InContact(g.Index) {
+	if g.hasLostContact() {
 		return true
 	}
 	m, timeout := g.manager, g.manager.ResponseTimeout()
@@ -60,6 +60,32 @@ func (g *Group) unresponsive() bool {
 		}
 	}
 	return false
+}
+
+// hasLostContact reports whether the group is out of contact with a quorum, for longer than a handover explains. A
+// replica that retires transfers its leadership and closes its links, which is no outage. The caller must not hold
+// Manager.Mu.
+func (g *Group) hasLostContact() bool {
+	m := g.manager
+	if m.backend.InContact(g.Index) {
+		return false
+	}
+	if m.handoverTime == 0 || m.outage.Load() != nil {
+		return true
+	}
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	if g.leader == 0 {
+		isChangingLeader := m.Uptime() < g.nextLeaderDue
+		return !isChangingLeader
+	}
+	isReplacingLink := m.backend.ReconnectedSince(m.LeaseClock() - m.handoverTime)
+	return !isReplacingLink
+}
+
+// HasLostContact reports whether any group is out of contact with a quorum, for longer than a handover explains.
+func (m *Manager) HasLostContact() bool {
+	return slices.ContainsFunc(m.groups, (*Group).hasLostContact)
 }
 
 // AllGroupsInContact reports whether every group has a leader that is in contact with a quorum, as far as this process

@@ -65,6 +65,7 @@ func NewRemote(e *proc.Env, cfg Config, processTTL time.Duration, resumable bool
 		work: make(chan *Group, limits.MaxInflightBatches), renewWake: make(chan struct{}, 1),
 		admissionGate: gate, admissionLane: StrictLane, observeLatency: gate.Observe,
 		processTTL: processTTL, maxSessions: limits.MaxClientSessions, resumable: resumable,
+		handoverTime: e.ElectionTimeout,
 	})
 }
 

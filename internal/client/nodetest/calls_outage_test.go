@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,8 +10,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // started makes a call in the background, and returns a function that waits for its error.
@@ -219,4 +222,61 @@ func TestDelayedClaimBlamesNoClock(t *testing.T) {
 		require.NoError(t, err)
 		require.False(t, won)
 	})
+}
+
+// A replica that retires closes its links, while the cluster keeps its quorum.
+func TestReplacingALinkIsNoOutage(t *testing.T) {
+	const short = 20 * time.Millisecond
+	all := []uint64{1, 2, 3, 4, 5}
+	for name, tt := range map[string]struct {
+		reachable      []uint64
+		wait, deadline time.Duration
+		isOutage       bool
+	}{
+		"the handshake has just begun": {all, time.Millisecond, short, false},
+		"the handshake takes long":     {all, quorumlock.DefaultElectionTimeout, short, true},
+		"the call takes long":          {all, time.Millisecond, 3 * quorumlock.DefaultElectionTimeout / 2, true},
+		"the replicas refuse":          {nil, quorumlock.DefaultElectionTimeout / 2, short, true},
+	} {
+		for _, lock := range []string{"job", "fast/job"} {
+			t.Run(name+"/"+lock, func(t *testing.T) {
+				simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+					c := client()
+					simtest.Acquired(t, c, lock)
+					simtest.Elapse(time.Minute)
+					l.Way.SetFaults(lab.Faults{Hold: [2]bool{true, true}})
+					l.Cut(tt.reachable...)
+					simtest.Elapse(tt.wait)
+					_, err := c.Acquire(testenv.Within(t, tt.deadline), lock)
+					require.ErrorIs(t, err, context.DeadlineExceeded)
+					require.Equal(t, tt.isOutage, errors.Is(err, quorumlock.ErrNoQuorum), err)
+				})
+			})
+		}
+	}
+}
+
+// While the leadership is transferred, the client's replica knows no leader.
+func TestBriefLackOfALeaderIsNoOutage(t *testing.T) {
+	for wait, isOutage := range map[time.Duration]bool{time.Millisecond: false, quorumlock.DefaultElectionTimeout: true} {
+		t.Run(wait.String(), func(t *testing.T) {
+			simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, _ *simtest.Links, client func() *quorumlock.Node) {
+				c := client()
+				require.NoError(t, c.Ready(simtest.Soon(t)))
+				simtest.Elapse(time.Minute)
+				s.Cut(3, 4, 5)
+				m := (*node.Node)(c).SessionManager()
+				m.Mu.Lock()
+				for _, g := range m.Groups() { // the simulated log announces no election
+					_, term := g.LeaderLocked()
+					g.SetLeaderLocked(0, term+1)
+				}
+				m.Mu.Unlock()
+				simtest.Elapse(wait)
+				_, err := c.Acquire(testenv.Within(t, 20*time.Millisecond), "job")
+				require.ErrorIs(t, err, context.DeadlineExceeded)
+				require.Equal(t, isOutage, errors.Is(err, quorumlock.ErrNoQuorum), err)
+			})
+		})
+	}
 }
