@@ -203,6 +203,7 @@ func (in *Instance) observe(m *report.Message) {
 	if !awaitsProof {
 		in.learnLocked(r, m.ListsYou)
 	}
+	in.noteRivalHostLocked(r)
 }
 
 // affectsPlan reports whether the leader might act differently on one of two reports from an address.

@@ -100,3 +100,30 @@ func TestRestartKeepsAPromise(t *testing.T) {
 		})
 	}
 }
+
+// Host 2 has resumed its cluster by a wrong list, so it has asked for no promise. It is then cut off, and a cache returns
+// an answer from the time of its restart.
+func TestRivalThatFallsSilentIsNotForgotten(t *testing.T) {
+	const uptime = 5 * time.Second
+	hearRival := func(f *fixture, listed ...int) *testInstance {
+		a, rival := f.open(1), leaderReport(clusterOf(1, 1, 2), 2)
+		rival.Uptime = uptime
+		a.answer(listed...)
+		a.observe(&report.Message{Report: rival})
+		a.settle(1)
+		return a
+	}
+	runInBubble(t, "until no cache can hide it", func(t *testing.T, f *fixture) {
+		expiry := time.Now().Add(timing.MaxAnswerAge - uptime)
+		a := hearRival(f, 1, 2)
+		time.Sleep(time.Until(expiry) - time.Millisecond)
+		a.answer(1)
+		a.requireWaits("may have restarted")
+		time.Sleep(2 * time.Millisecond)
+		a.answer(1)
+		a.requireFounds()
+	})
+	runInBubble(t, "unless it is of another deployment", func(t *testing.T, f *fixture) {
+		hearRival(f, 1).requireFounds()
+	})
+}

@@ -85,7 +85,7 @@ func (in *Instance) obstacleLocked() string {
 	case !l.Settled(settle):
 		return health.Advise("the discovery list is new or has just changed", fmt.Sprintf("Wait: the list must stay the same for %v", settle))
 	}
-	return cmp.Or(in.omissionLocked(in.sightings), in.formerPromises.Obstacle(l, in.nameOf))
+	return cmp.Or(in.omissionLocked(in.sightings), in.formerPromises.Obstacle(l, in.nameOf), in.rivalHosts.Obstacle(l, in.nameOf))
 }
 
 // omissionLocked names an instance that the list lacks although it may be running, or returns "".

@@ -96,6 +96,7 @@ type Instance struct {
 	predecessor string // ID of the cluster that it gave up for a founding, until it follows one that runs
 	replaced    string // see report.Report
 	sightings   list.Sightings
+	rivalHosts  list.Promises // see noteRivalHostLocked
 	hosted      *hosted
 	hostErr     error         // why the last replica has failed
 	hostAfter   time.Duration // the uptime until which it hosts no other
@@ -123,6 +124,7 @@ func New(cfg Config) (*Instance, error) {
 		sightings:      make(list.Sightings),
 		promises:       make(list.Promises),
 		formerPromises: make(list.Promises),
+		rivalHosts:     make(list.Promises),
 		wake:           make(chan struct{}, 1),
 		replan:         make(chan struct{}, 1),
 		joined:         make(chan struct{}),

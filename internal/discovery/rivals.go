@@ -102,6 +102,18 @@ func (in *Instance) showsRivalLocked(r *report.Report) bool {
 	return inContact && !r.Follows(in.following.cluster)
 }
 
+// noteRivalHostLocked remembers the sender of r if it runs a replica of a rival. The sender may fall silent, and a cached
+// answer from before its start would then hide it. So it counts as if it had got a promise at its start.
+func (in *Instance) noteRivalHostLocked(r *report.Report) {
+	switch {
+	case r.Follows(in.following.cluster): // the sightings have its replica
+		delete(in.rivalHosts, r.Address)
+	case r.Running() && in.mayBelongLocked(r):
+		in.rivalHosts.Add(r.Address, in.Uptime()-r.Uptime)
+		in.rivalHosts.DropExpired(in.list)
+	}
+}
+
 // rivalLocked returns an address at which a rival of this deployment runs while this instance's cluster has not run
 // yet, or "".
 func (in *Instance) rivalLocked() string {
