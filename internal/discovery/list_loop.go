@@ -72,6 +72,9 @@ func (in *Instance) recordAnswer(addresses []string, err error, askedAt time.Dur
 		in.stopFoundingLocked()
 	}
 	in.forgetDelistedLocked()
+	in.promises.DropExpired(in.list)
+	in.formerPromises.DropExpired(in.list)
+	in.rivalHosts.DropExpired(in.list)
 }
 
 // discover calls Discover once. The call runs in a goroutine that Close does not wait for, since it is the program's

@@ -110,7 +110,6 @@ func (in *Instance) noteRivalHostLocked(r *report.Report) {
 		delete(in.rivalHosts, r.Address)
 	case r.Running() && in.mayBelongLocked(r):
 		in.rivalHosts.Add(r.Address, in.Uptime()-r.Uptime)
-		in.rivalHosts.DropExpired(in.list)
 	}
 }
 
