@@ -53,7 +53,7 @@ func (in *Instance) collectCarryover(ctx context.Context, grace time.Duration) (
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	c.Merge(&in.carryover)
-	c.Token = max(c.Token, in.observed.tokenBound(in.Uptime()))
+	c.Token = max(c.Token, in.observed.TokenBound(in.Uptime()))
 	var processes []string
 	var own backup.Holds
 	if holds := in.cfg.Client.Holds; holds != nil {

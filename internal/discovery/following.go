@@ -96,7 +96,7 @@ func (in *Instance) learnLocked(r *report.Report, listsUs bool) {
 			in.signalLocked()
 		}
 		f.quorumAt = in.Uptime()
-		in.observed.record(f.cluster, r.Replica, in.Uptime())
+		in.observed.Record(f.cluster, r.Replica, in.Uptime())
 	} else if r.Address == f.leader {
 		f.leader = ""
 		in.signalLocked()
@@ -135,7 +135,7 @@ func (in *Instance) learnRoleLocked(r *report.Report, listsUs bool) {
 	voters := f.cluster.Voters()
 	isMember := h != nil && (voters[h.id] == in.address || slices.Contains(announced.NonVoters, h.id))
 	isSubstitute := isFromLeader && listsUs && len(voters)+len(announced.NonVoters) >= plan.MaxReplicas
-	cannotVote := in.observed.level() > in.MaxLevel // waiting for a vote would block the rollback of a release
+	cannotVote := in.observed.Level() > in.MaxLevel // waiting for a vote would block the rollback of a release
 	hasItsPlace := isMember || isSubstitute || cannotVote
 	if f.ran && hasItsPlace && !proc.IsClosed(in.joined) {
 		close(in.joined)
@@ -208,12 +208,12 @@ func (in *Instance) listsAllowLocked(r *report.Report, listsUs, isMerge bool) bo
 // hasLowerTokensLocked reports whether the cluster in r grants tokens below one that the instance has seen in another.
 // Only a leader's report tells.
 func (in *Instance) hasLowerTokensLocked(r *report.Report) (isLower, isKnown bool) {
-	knowsOtherToken := !in.observed.token.IsZero() && !in.observed.tokenOf.Is(r.Cluster)
+	knowsOtherToken := !in.observed.Token.IsZero() && !in.observed.TokenOf.Is(r.Cluster)
 	if in.cfg.Engine.Join || !r.ChecksRivals() || !knowsOtherToken {
 		return false, true
 	}
 	lowest := r.Replica.Summary.LowestToken()
-	return lowest < in.observed.token, !lowest.IsZero()
+	return lowest < in.observed.Token, !lowest.IsZero()
 }
 
 // abandonLocked gives up the present cluster, if any. The program's sessions have ended when it returns, but the hosted
@@ -227,7 +227,7 @@ func (in *Instance) abandonLocked() {
 	*f = following{quorumAt: f.quorumAt, since: in.Uptime(), foundings: f.foundings}
 	in.founding = false
 	in.waiting = ""
-	in.observed.summary = nil
+	in.observed.Summary = nil
 	in.giveUpResumingLocked(cmp.Or(in.resumeObstacleLocked(), "the instances have agreed on a new cluster"))
 	in.revision++
 	in.signalLocked()

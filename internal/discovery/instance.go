@@ -105,7 +105,7 @@ type Instance struct {
 	founding  bool             // this instance has proposed the cluster that it follows, and awaits the answers
 	waiting   string           // see report.Report
 	carryover backup.Carryover // kept until a cluster runs
-	observed  observed
+	observed  Observed
 	rollout   rollout
 	clocks    clocks
 	pause     pauseGuard

@@ -90,7 +90,7 @@ func (l *leadership) addCandidatesLocked(s *plan.Situation) {
 			}
 			continue
 		}
-		canHost := r.Available && r.Level >= in.observed.level() && r.Groups == in.cfg.Engine.Groups
+		canHost := r.Available && r.Level >= in.observed.Level() && r.Groups == in.cfg.Engine.Groups
 		wouldFollow := r.Cluster == nil && r.List == own.List && isFollowable
 		needsSameList := r.Available && r.Cluster == nil && r.List != own.List // it adopts a single member only from the same list
 		stopsRemovedReplica := r.Follows(c) && r.Replica != nil && !r.Leaving

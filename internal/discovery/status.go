@@ -36,7 +36,7 @@ func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) hea
 	hostsVoter := own.Err == nil && own.Voters[own.ReplicaID] != ""
 	hostsReplica := hostsVoter || (own.Err == nil && caughtUp) // a replica that is still joining would report an empty state
 	// Only a voter's health counts. An instance locks through the voters, whatever the state of its non-voting replica.
-	if led := in.observed.summary; hostsVoter {
+	if led := in.observed.Summary; hostsVoter {
 		s.Client = false
 		seen.Own = &ownHealth
 	} else if led != nil {
@@ -62,8 +62,8 @@ func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) hea
 			g.Leader = s.Groups[i].Leader
 			g.Term = s.Groups[i].Term
 		}
-		g.Grants = in.observed.grants[i]
-		g.Queued = in.observed.queued[i]
+		g.Grants = in.observed.Grants[i]
+		g.Queued = in.observed.Queued[i]
 		s.Groups[i] = g
 	}
 	for _, warning := range []string{in.listWarningLocked(), in.rivalWarningLocked(), in.clocks.warning(in.address), in.tlsWarningLocked()} {
@@ -74,7 +74,7 @@ func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) hea
 	if in.isAloneLocked() {
 		s.Warnings = append(s.Warnings, aloneWarning)
 	}
-	if level := in.observed.level(); level > in.MaxLevel {
+	if level := in.observed.Level(); level > in.MaxLevel {
 		s.Warnings = append(s.Warnings, health.Message{
 			Problem: "this instance cannot host a replica",
 			Step:    "Upgrade it",
