@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
@@ -105,7 +106,7 @@ type Instance struct {
 	founding  bool             // this instance has proposed the cluster that it follows, and awaits the answers
 	waiting   string           // see report.Report
 	carryover backup.Carryover // kept until a cluster runs
-	observed  Observed
+	observed  state.Observed
 	rollout   rollout
 	clocks    clocks
 	pause     pauseGuard

@@ -1,0 +1,2 @@
+// Package state has what an instance knows.
+package state
