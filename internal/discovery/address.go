@@ -63,11 +63,11 @@ func (in *Instance) serveAt(listener net.Listener) {
 // findAddress chooses this instance's address from an answer of Discover, or checks the one that it has.
 func (in *Instance) findAddress(listed []string) {
 	in.mu.Lock()
-	address := in.address
-	last := in.addressErr
+	address := in.state.Address()
+	last := in.state.AddressErr
 	isChecked := in.isSteadyLocked() || slices.Equal(listed, in.checkedList)
 	isListed := slices.Contains(listed, address)
-	hasLostIP := in.hasLostIP
+	hasLostIP := in.state.HasLostIP
 	in.moving = in.moving && !isListed
 	in.mu.Unlock()
 	var err error
@@ -86,7 +86,7 @@ func (in *Instance) findAddress(listed []string) {
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.addressErr = err
+	in.state.AddressErr = err
 }
 
 // takeAddress takes the first of the candidates that is this machine's. If Listen is set, the address must match it.
@@ -113,7 +113,7 @@ func (in *Instance) takeAddress(candidates []string) error {
 
 func (in *Instance) setAddress(address string) {
 	in.mu.Lock()
-	isFirst := in.address == ""
+	isFirst := in.state.Address() == ""
 	in.mu.Unlock()
 	if isFirst {
 		in.loadRecord(address)
@@ -123,11 +123,12 @@ func (in *Instance) setAddress(address string) {
 	in.mu.Lock()
 	if !isFirst {
 		in.Log.Info("this instance has a new address", "address", address)
-		in.leaveAddressLocked()
+		in.giveUpResumingLocked("the instance has another address")
+		in.moving = false
 	}
-	in.address = address
+	in.state.SetAddress(in.now(), address)
+	in.applyStateLocked()
 	delete(in.contacts, address)
-	in.revision++
 	in.mu.Unlock()
 	in.watchOwnIP(address)
 }
@@ -157,5 +158,5 @@ func (in *Instance) setUpResolver() {
 func (in *Instance) hostAsListed(host string) string {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.list.HostAsListed(host)
+	return in.state.List.HostAsListed(host)
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
-	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
@@ -30,7 +30,7 @@ func (in *Instance) watchOwnIP(address string) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.ownIP = ip
-	in.hasLostIP = false
+	in.state.HasLostIP = false
 }
 
 // ownIPLoop notes whether the machine still has the instance's IP address. listLoop cannot do that, since Discover may
@@ -46,7 +46,7 @@ func (in *Instance) ownIPLoop() {
 		isOwn, err := in.resolver.ownIPs()
 		in.mu.Lock()
 		if err == nil && in.ownIP == ip {
-			in.hasLostIP = !isOwn(ip)
+			in.state.HasLostIP = !isOwn(ip)
 		}
 		in.mu.Unlock()
 	}
@@ -85,7 +85,7 @@ func (in *Instance) moveNow(addresses []string) error {
 		return nil
 	}
 	in.mu.Lock()
-	hasOnlyVote := in.hasOnlyVoteLocked()
+	hasOnlyVote := HasOnlyVote(in.state)
 	in.mu.Unlock()
 	if hasOnlyVote && in.cfg.Engine.Join {
 		return fmt.Errorf("this machine is now listed as %s, but this instance has the only vote, and a move would end its cluster. "+
@@ -99,31 +99,15 @@ func (in *Instance) moveAfterHandover(address string, alternatives []string) err
 	in.mu.Lock()
 	h := in.hosted
 	// A voter first hands over its vote, which one odd answer must not cause.
-	staysUnlisted := !in.list.Has(address) && in.list.Settled(timing.MaxAnswerAge)
+	staysUnlisted := !in.state.List.Has(address) && in.state.List.Settled(timing.MaxAnswerAge)
 	in.moving = len(alternatives) > 0 && h != nil && staysUnlisted
-	if in.moving && in.list.Settled(timing.MaxAnswerAge+in.times.Stuck) { // there is no quorum, or no substitute
-		h.stop(errAbandoned)
+	if in.moving && in.state.List.Settled(timing.MaxAnswerAge+in.times.Stuck) { // there is no quorum, or no substitute
+		in.state.StopReplica(state.ErrAbandoned)
+		in.applyStateLocked()
 	}
 	in.mu.Unlock()
 	if h != nil {
 		return nil
 	}
 	return in.moveNow(alternatives)
-}
-
-// leaveAddressLocked gives up all that is tied to the present address. The instance keeps what it knows of other members.
-func (in *Instance) leaveAddressLocked() {
-	in.giveUpResumingLocked("the instance has another address")
-	in.stopFoundingLocked() // and any hosted replica
-	in.movedAt = in.Uptime()
-	in.absentAt = in.Uptime()
-	in.moving = false
-	in.listing = nil
-
-	// A cluster that never ran has no member but its founder, so nobody needs to wait for a list that names a successor.
-	f := &in.following
-	if !f.ran && f.cluster.Voters()[report.FounderID] == in.address {
-		in.sightings.ForgetFounder(f.cluster)
-		in.abandonLocked()
-	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 )
 
@@ -53,7 +54,7 @@ func (in *Instance) collectCarryover(ctx context.Context, grace time.Duration) (
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	c.Merge(&in.carryover)
-	c.Token = max(c.Token, in.observed.TokenBound(in.Uptime()))
+	c.Token = max(c.Token, in.state.Observed.TokenBound(in.Uptime()))
 	var processes []string
 	var own backup.Holds
 	if holds := in.cfg.Client.Holds; holds != nil {
@@ -63,9 +64,9 @@ func (in *Instance) collectCarryover(ctx context.Context, grace time.Duration) (
 	return c, err
 }
 
-// wantsRestoreLocked reports whether this instance has a backup for the next cluster.
-func (in *Instance) wantsRestoreLocked() bool {
-	return in.cfg.Engine.Restore != "" && !in.following.ran
+// wantsRestore reports whether this instance has a backup for the next cluster.
+func wantsRestore(s *state.State) bool {
+	return s.HasBackup && !s.IsEstablished()
 }
 
 // readBackup reads Options.Restore, if it is set, for a cluster that is founded before this instance has seen one run.

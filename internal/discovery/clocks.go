@@ -149,25 +149,24 @@ func (in *Instance) compareClocksLocked(addresses []string, quorum int) time.Dur
 
 // leadClocksLocked compares the clocks of the cluster's instances, if this one leads it.
 func (in *Instance) leadClocksLocked() {
-	f := &in.following
-	if !in.hasLeaderLocked() || f.leader != in.address {
+	if !in.hasLeaderLocked() || in.state.Leader() != in.state.Address() {
 		return
 	}
 	var followers []string
 	for address, c := range in.contacts {
-		if c.report != nil && c.report.Follows(f.cluster) {
+		if c.Report != nil && c.Report.Follows(in.state.Cluster()) {
 			followers = append(followers, address)
 		}
 	}
 	slices.Sort(followers)
-	in.compareClocksLocked(followers, len(f.cluster.Members)/2+1)
+	in.compareClocksLocked(followers, len(in.state.Cluster().Members)/2+1)
 }
 
 // readClockLocked takes in the clocks in r, which answers a request that was sent at askedAt on the lease clock.
 func (in *Instance) readClockLocked(r *report.Report, askedAt time.Duration) {
 	now := in.LeaseClock()
 	in.contactLocked(r.Address).clock = reading{r.Clock, askedAt, now}
-	if f := &in.following; r.Address == f.leader && r.Follows(f.cluster) {
+	if r.Address == in.state.Leader() && r.Follows(in.state.Cluster()) {
 		in.clocks.set(reading{r.AgreedTime, askedAt, now}, "")
 	}
 }

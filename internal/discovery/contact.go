@@ -7,25 +7,15 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
-	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
-// A contact is what this instance knows of another address. Instance.mu guards it, and its times are uptimes.
+// A contact is a peer, with the stream to it. Instance.mu guards it, and its times are uptimes.
 type contact struct {
-	report          *report.Report  // the latest one; nil before the first
-	listsUs         bool            // Message.ListsYou of that report
-	listsOurCluster bool            // and its ListsYourCluster
-	promise         *report.Promise // and its Promise, if that is to this process
-	promisedTo      string          // the latest process at the address to which this instance has made one
-	heardAt         time.Duration
-	answeringSince  time.Duration // of the first report after the latest silence
-	runningAt       time.Duration // of the latest report of a running replica
-	err             error         // why the latest exchange has failed, unless a report has arrived since
-	failedAt        time.Duration
-	triedAt         time.Duration // the start of the latest exchange that got a response, or failed on a new stream
-	clock           reading       // from the latest response
+	*state.Peer
+	clock reading // from the latest response
 
 	stream   *peer.Stream  // stays open between exchanges; nil if there is none, or while an exchange uses it
 	busy     bool          // an exchange is using that stream, or opening it
@@ -55,27 +45,22 @@ func (in *Instance) releaseStream(c *contact, s *peer.Stream) {
 func (in *Instance) contactLocked(address string) *contact {
 	c := in.contacts[address]
 	if c == nil {
-		c = new(contact)
+		c = &contact{Peer: in.state.PeerAt(address)}
 		in.contacts[address] = c
 	}
 	return c
 }
 
 // silenceLimit returns the time after which a silent instance or replica counts as unreachable.
-func (in *Instance) silenceLimit() time.Duration {
-	return in.times.Unreachable + in.Scheduling.Slack(raft.GoroutineWakeupsPerHandshake)
-}
+func (in *Instance) silenceLimit() time.Duration { return in.state.SilenceLimit(in.now()) }
 
 // reportFromLocked returns the current report of the instance at address, which may be this one, or nil if it does not
 // answer.
 func (in *Instance) reportFromLocked(address string) *report.Report {
-	if address == in.address {
+	if address == in.state.Address() {
 		return in.reportLocked()
 	}
-	if c := in.contacts[address]; c != nil && c.err == nil && in.Uptime()-c.heardAt < in.silenceLimit() {
-		return c.report
-	}
-	return nil
+	return in.state.ReportFrom(in.now(), address)
 }
 
 // forgetContactsLocked closes idle streams, and drops the contacts that have been idle for as long.
@@ -89,8 +74,9 @@ func (in *Instance) forgetContactsLocked() {
 			c.stream.Close()
 			c.stream = nil
 		}
-		if c.heardAt <= idleSince {
+		if c.HeardAt <= idleSince {
 			delete(in.contacts, address)
+			delete(in.state.Peers, address)
 		}
 	}
 	in.refreshNamesLocked()
@@ -107,7 +93,7 @@ func (in *Instance) dial(ctx context.Context, address string) (*peer.Stream, err
 
 // startExchangeLocked exchanges reports with address in the background, unless an exchange is in progress.
 func (in *Instance) startExchangeLocked(address string) {
-	if address == "" || address == in.address {
+	if address == "" || address == in.state.Address() {
 		return
 	}
 	c := in.contactLocked(address)
@@ -202,7 +188,7 @@ func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream
 		in.observe(&response)
 		in.mu.Lock()
 		defer in.mu.Unlock()
-		in.contactLocked(address).triedAt = startedAt
+		in.contactLocked(address).TriedAt = startedAt
 		in.readClockLocked(response.Report, askedAt)
 		return response, s, nil
 	}
@@ -212,11 +198,11 @@ func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	c := in.contactLocked(address)
-	c.err = err
-	c.failedAt = in.Uptime()
+	c.Err = err
+	c.FailedAt = in.Uptime()
 	c.calledAt = in.Uptime()
 	if isNew {
-		c.triedAt = startedAt
+		c.TriedAt = startedAt
 	}
 	return response, nil, err
 }
@@ -226,11 +212,11 @@ func (in *Instance) withReport(m report.Message, address string) report.Message 
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	m.Report = in.reportLocked()
-	m.ListsYou = in.list.Has(address)
+	m.ListsYou = in.state.List.Has(address)
 	m.Stalled = in.rollout.stalled
-	if c := in.contacts[address]; c != nil && c.report != nil {
-		m.ListsYourCluster = mostMembers(c.report.Cluster, in.list.Has)
-		m.Promise = in.promiseLocked(c)
+	if c := in.contacts[address]; c != nil && c.Report != nil {
+		m.ListsYourCluster = MostMembers(c.Report.Cluster, in.state.List.Has)
+		m.Promise = PromiseTo(in.state, in.now(), c.Peer)
 	}
 	return m
 }
@@ -274,12 +260,4 @@ func (in *Instance) serve(s *peer.Stream) {
 			return
 		}
 	}
-}
-
-// uptimeOfLocked returns the present uptime of the instance that sent r, its latest report.
-func (in *Instance) uptimeOfLocked(r *report.Report) time.Duration {
-	if c := in.contacts[r.Address]; c != nil {
-		return r.Uptime + in.Uptime() - c.heardAt
-	}
-	return r.Uptime
 }

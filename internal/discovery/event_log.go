@@ -1,14 +1,34 @@
 package discovery
 
 import (
+	"cmp"
 	"log/slog"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
+
+// The warnings of an instance that gives up its locks.
+const (
+	lostQuorum      = "a new cluster replaces the one that has lost its quorum: giving up its locks"
+	replacedCluster = "another cluster has replaced this instance's: giving up its locks"
+)
+
+// logLossLocked logs what the instance is about to give up for another cluster. The warning is for an instance that may
+// hold locks.
+func (in *Instance) logLossLocked(now state.Time, warning string, args ...any) {
+	switch in.state.Phase() {
+	case state.Established:
+		in.Log.Warn(warning, args...)
+	case state.Resuming:
+		why := cmp.Or(ResumeObstacle(in.state, now), "the instances have agreed on a new cluster")
+		in.logNotResuming(why, in.crashes == 0 /* wasShutDown */)
+	}
+}
 
 // logJoining logs that this instance follows the cluster of the instance at address.
 func (in *Instance) logJoining(address string) {
@@ -71,9 +91,9 @@ func (l *aloneLog) updateLocked(in *Instance) {
 		*l = aloneLog{since: in.Uptime()}
 		return
 	}
-	mayStopSoon := in.following.shared && in.Uptime()-l.since < timing.LastInstanceAllowance
+	mayStopSoon := in.state.WasShared() && in.Uptime()-l.since < timing.LastInstanceAllowance
 	if !l.warned && !mayStopSoon {
-		in.Log.Warn(aloneWarning, "address", in.address)
+		in.Log.Warn(aloneWarning, "address", in.state.Address())
 		l.warned = true
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
@@ -17,41 +18,40 @@ func (in *Instance) signalLocked() {
 
 // isSteadyLocked reports whether the instance has its place in a running cluster, and so needs to do little.
 func (in *Instance) isSteadyLocked() bool {
-	clusterRuns := in.hasLeaderLocked() && in.following.ran
-	return clusterRuns && proc.IsClosed(in.joined) && !in.leaving && !in.pause.blocks()
+	clusterRuns := in.hasLeaderLocked() && in.state.IsEstablished()
+	return clusterRuns && proc.IsClosed(in.joined) && !in.state.Leaving && !in.state.Pause.Blocks()
 }
 
 // targetsLocked returns the addresses with which to exchange reports in this round. The table in
 // docs/design/discovery-availability.md gives the rule. Only a founder talks to everybody, so the traffic is linear in their number.
 func (in *Instance) targetsLocked() (targets []string) {
-	f := &in.following
-	listed := in.list.Addresses
-	waitsForList := f.cluster == nil && !in.list.Has(in.address)
-	if in.address == "" || waitsForList {
+	listed := in.state.List.Addresses
+	waitsForList := in.state.Cluster() == nil && !in.state.List.Has(in.state.Address())
+	if in.state.Address() == "" || waitsForList {
 		return nil
 	}
 	hasLeader := in.hasLeaderLocked()
-	if !hasLeader || !f.ran { // an unlisted instance that still answers shows that the list is incomplete
-		targets = append(in.sightings.Addresses(), in.delistedLocked()...)
+	if !hasLeader || !in.state.IsEstablished() { // an unlisted instance that still answers shows that the list is incomplete
+		targets = append(in.state.Sightings.Addresses(), in.delistedLocked()...)
 	}
 	switch {
-	case in.pause.resumedAt != 0:
-		return slices.Concat(targets, in.sightings.Addresses(), listed)
+	case in.state.Pause.ResumedAt != 0:
+		return slices.Concat(targets, in.state.Sightings.Addresses(), listed)
 	case !hasLeader:
-		return slices.Concat(targets, in.foundingTargetsLocked(), in.resumeTargetsLocked())
-	case f.leader != in.address && mostMembers(f.cluster, in.list.Has):
-		return append(targets, f.leader)
-	case f.leader != in.address:
-		return append(targets, f.leader, in.searchLocked())
+		return slices.Concat(targets, in.foundingTargetsLocked(), ResumeTargets(in.state, in.now()))
+	case in.state.Leader() != in.state.Address() && MostMembers(in.state.Cluster(), in.state.List.Has):
+		return append(targets, in.state.Leader())
+	case in.state.Leader() != in.state.Address():
+		return append(targets, in.state.Leader(), in.searchLocked())
 	}
-	for _, m := range f.cluster.Members {
+	for _, m := range in.state.Cluster().Members {
 		targets = append(targets, m.Address)
 	}
 	for _, address := range listed {
 		c := in.contacts[address]
-		lacksReport := c == nil || in.Uptime()-c.heardAt > in.times.ReportDue
+		lacksReport := c == nil || in.Uptime()-c.HeardAt > in.times.ReportDue
 		// The clocks of all instances count until there are members.
-		needsClock := c != nil && !f.ran && in.Uptime()-c.calledAt >= in.times.Unit
+		needsClock := c != nil && !in.state.IsEstablished() && in.Uptime()-c.calledAt >= in.times.Unit
 		if lacksReport || needsClock {
 			targets = append(targets, address)
 		}
@@ -62,13 +62,13 @@ func (in *Instance) targetsLocked() (targets []string) {
 // foundingTargetsLocked returns the listed addresses at which an instance without a leader looks for a cluster or its
 // founder.
 func (in *Instance) foundingTargetsLocked() (targets []string) {
-	listed := in.list.Addresses
-	if len(listed) == 0 || in.isFounderLocked() {
+	listed := in.state.List.Addresses
+	if len(listed) == 0 || IsFounder(in.state, in.now()) {
 		return listed
 	}
 	founder := listed[0]
 	if !in.cfg.Engine.Join {
-		founder = in.founderLocked()
+		founder = Founder(in.state, in.now())
 	}
 	// Those before the founder may recover. As many after it are tried, since all but this instance may have Join.
 	position, _ := slices.BinarySearch(listed, founder)
@@ -77,9 +77,9 @@ func (in *Instance) foundingTargetsLocked() (targets []string) {
 	if r == nil || r.CannotFound {
 		targets = append(targets, in.searchLocked())
 	}
-	if r != nil && !r.Follows(in.following.cluster) {
+	if r != nil && !r.Follows(in.state.Cluster()) {
 		for _, address := range r.Cluster.Voters() {
-			if in.list.Has(address) {
+			if in.state.List.Has(address) {
 				targets = append(targets, address)
 			}
 		}
@@ -89,69 +89,79 @@ func (in *Instance) foundingTargetsLocked() (targets []string) {
 
 // searchLocked returns the listed addresses in turn. It mostly returns "", since each opens a connection.
 func (in *Instance) searchLocked() string {
-	listed := in.list.Addresses
+	listed := in.state.List.Addresses
 	if in.Uptime() < in.searchAfter {
 		return ""
 	}
-	own, _ := slices.BinarySearch(listed, in.address) // so that the instances try different addresses
+	own, _ := slices.BinarySearch(listed, in.state.Address()) // so that the instances try different addresses
 	in.turn++
 	in.searchAfter = in.Uptime() + in.times.AlmostUnit
 	return listed[(own+in.turn)%len(listed)]
 }
 
-// reportLocked returns this instance's report.
-func (in *Instance) reportLocked() *report.Report {
-	in.seq++
+// OwnReport returns the instance's report, with the fields on which the rules of other instances depend.
+func OwnReport(s *state.State, now state.Time) *report.Report {
 	r := &report.Report{
-		Instance: in.id,
-		Seq:      in.seq,
-		Revision: in.revision,
-		Label:    in.label,
+		Instance: s.ID,
+		Revision: s.Revision(),
+		Label:    s.Label,
+		Address:  s.Address(),
+		Uptime:   now.Uptime,
+		Clock:    now.Wall.UnixMilli(),
+		Groups:   s.Groups,
 
-		Address:  in.address,
-		Zone:     in.cfg.Engine.Zone,
-		Uptime:   in.Uptime(),
-		Groups:   in.cfg.Engine.Groups,
-		Level:    in.MaxLevel,
-		Age:      in.ageLocked(),
-		Crashes:  in.recentCrashesLocked(),
-		Machine:  in.cfg.Engine.BootID,
-		Resuming: in.resuming != nil,
+		Cluster: s.Cluster(),
+		Replica: s.ReplicaState(now),
+		Quiet:   s.Quiet(now),
 
-		Leaving:     in.leaving || in.moving,
-		Hurried:     in.hurried,
-		Available:   in.isAvailableLocked(),
-		CannotFound: in.cannotFoundLocked(),
-		Cluster:     in.following.cluster,
-		Replica:     in.replicaStateLocked(),
+		List:     s.List.Digest,
+		ListSize: len(s.List.Addresses),
+		Answer:   s.List.Shared,
+		Unlisted: s.List.Err != nil || !s.List.Has(s.Address()),
 
-		List:         in.list.Digest,
-		ListSize:     len(in.list.Addresses),
-		Answer:       in.list.Shared,
-		Quiet:        in.following.quiet(in.Uptime()),
-		Obstacle:     in.obstacleLocked(),
-		Waiting:      in.waiting,
-		WantsRestore: in.wantsRestoreLocked(),
-
-		Unlisted: in.list.Err != nil || !in.list.Has(in.address),
-		Rival:    in.rivalLocked(),
-		Replaced: in.replaced,
-
-		Clock:      in.Clock.Now().UnixMilli(),
-		AgreedTime: in.clocks.agreedTime(),
+		CannotFound:  cannotFound(s, now),
+		Obstacle:     Obstacle(s, now),
+		WantsRestore: wantsRestore(s),
+		Rival:        rivalAddress(s, now),
+		Replaced:     s.Replaced(),
 	}
-	if in.resuming != nil {
-		r.Recorded = in.resuming.Cluster.ID
+	if s.Phase() == state.Resuming {
+		r.Resuming = true
+		r.Recorded = s.Resumption().Cluster.ID
 	}
-	lacksLeader := r.Cluster != nil && !in.hasLeaderLocked()
+	lacksLeader := r.Cluster != nil && !s.HasLeader(now)
 	if r.Replica != nil || lacksLeader {
-		r.Sightings = in.sightings.Report(r.Cluster, in.list, r.Uptime)
+		r.Sightings = s.Sightings.Report(r.Cluster, s.List, now.Uptime)
 	}
 	if r.Replica != nil {
-		r.Sightings[r.Replica.ID] = report.Sighting{Age: r.Uptime - in.movedAt, List: r.List}
+		r.Sightings[r.Replica.ID] = report.Sighting{Age: now.Uptime - s.MovedAt(), List: r.List}
 	}
-	in.names.learn(r, in.following.cluster, in.address)
-	isLeader := r.Cluster != nil && in.following.leader == in.address
+	return r
+}
+
+// reportLocked returns this instance's report.
+func (in *Instance) reportLocked() *report.Report {
+	now := in.now()
+	in.seq++
+	r := OwnReport(in.state, now)
+	r.Seq = in.seq
+	r.AgreedTime = in.clocks.agreedTime()
+
+	// The leader chooses the voters by these fields.
+	r.Zone = in.cfg.Engine.Zone
+	r.Machine = in.cfg.Engine.BootID
+	r.Level = in.MaxLevel
+	r.Age = in.ageLocked()
+	r.Crashes = in.recentCrashesLocked()
+	r.Leaving = in.state.Leaving || in.moving
+	r.Hurried = in.hurried
+	r.Available = in.isAvailableLocked()
+
+	// The rest is for operators.
+	r.Waiting = in.waiting
+	in.names.learn(r, in.state.Cluster(), in.state.Address())
+	isLeader := r.Cluster != nil && in.state.Leader() == in.state.Address()
+	lacksLeader := r.Cluster != nil && !in.state.HasLeader(now)
 	if isLeader || lacksLeader {
 		r.Labels = make(map[uint64]report.Label)
 		for _, m := range r.Cluster.Members {
@@ -167,43 +177,37 @@ func (in *Instance) observe(m *report.Message) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	hasEmptyCluster := r.Cluster != nil && len(r.Cluster.Members) == 0
-	if r.Address == "" || r.Address == in.address || hasEmptyCluster {
+	if r.Address == "" || r.Address == in.state.Address() || hasEmptyCluster {
 		return
 	}
-	c := in.contactLocked(r.Address)
-	before := in.reportFromLocked(r.Address)
-	isOutdated := c.report != nil && c.report.Instance == r.Instance && c.report.Seq > r.Seq
-	if isOutdated {
-		return // it was overtaken on another stream
+	now := in.now()
+	in.contactLocked(r.Address) // so that forgetContactsLocked finds the peer
+	before := in.state.ReportFrom(now, r.Address)
+	isLatest := in.state.Hear(now, m)
+	if !isLatest {
+		return
 	}
-	c.report = r
-	c.listsUs = m.ListsYou
-	c.heardAt = in.Uptime()
-	c.err = nil
-	if before == nil {
-		c.answeringSince = c.heardAt
-	}
-	in.names.learn(r, in.following.cluster, in.address)
-	if r.Running() {
-		c.runningAt = c.heardAt
-	}
-	c.listsOurCluster = m.ListsYourCluster || !r.ChecksRivals()
-	if in.address == "" {
+	in.names.learn(r, in.state.Cluster(), in.state.Address())
+	if in.state.Address() == "" {
 		return // it only looks for a shared answer
 	}
-	if m.ListsYou && !in.list.Has(r.Address) {
-		in.list.MayBeBehind = true
+	if m.ListsYou && !in.state.List.Has(r.Address) {
+		in.state.List.MayBeBehind = true
 	}
 	if before == nil || affectsPlan(before, r) {
 		proc.Signal(in.replan)
 	}
-	in.yieldLocked(r)
-	in.exchangePromisesLocked(c, m)
-	awaitsProof := in.awaitsProofLocked(r)
-	if !awaitsProof {
-		in.learnLocked(r, m.ListsYou)
+	in.yieldLocked(now, r)
+	hasPromised := in.state.MakePromise(now, r)
+	if hasPromised {
+		in.Changed.Notify() // recordLoop passes the promise on to the next process
 	}
-	in.noteRivalHostLocked(r)
+	awaitsProof := in.awaitsProofLocked(now, r)
+	if !awaitsProof {
+		in.maybeAdoptLocked(now, r)
+		in.learnLocked(now, r, m.ListsYou)
+	}
+	in.noteRivalHostLocked(now, r)
 }
 
 // affectsPlan reports whether the leader might act differently on one of two reports from an address.

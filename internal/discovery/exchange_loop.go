@@ -24,13 +24,13 @@ func (in *Instance) exchangeLoop() {
 		interval = in.exchangeIntervalLocked()
 		reason := in.waitReasonLocked()
 		outage := ""
-		if !in.hasLeaderLocked() || !in.following.ran || in.pause.blocks() {
+		if !in.hasLeaderLocked() || !in.state.IsEstablished() || in.state.Pause.Blocks() {
 			outage = reason
 		}
 		listWarning := in.listWarningLocked()
 		rivalWarning := in.rivalWarningLocked()
-		clockWarning := in.clocks.warning(in.address)
-		resumeObstacle := in.resumeObstacleLocked()
+		clockWarning := in.clocks.warning(in.state.Address())
+		resumeObstacle := ResumeObstacle(in.state, in.now())
 		if in.logsOutage { // "nothing can be locked" gives the same reason
 			reason = ""
 		}
@@ -48,8 +48,8 @@ func (in *Instance) exchangeLoop() {
 // exchangeIntervalLocked returns the time until the next round of exchanges. During a long wait only the founder and the
 // replicas keep the short one, so that many instances do not load the few that could end it.
 func (in *Instance) exchangeIntervalLocked() time.Duration {
-	isBystander := in.hosted == nil && in.list.Has(in.address) && !in.isFounderLocked()
-	hasWaitedLong := in.following.quiet(in.Uptime()) > in.times.Settle
+	isBystander := in.hosted == nil && in.state.List.Has(in.state.Address()) && !IsFounder(in.state, in.now())
+	hasWaitedLong := in.state.Quiet(in.now()) > in.times.Settle
 	leavesItToOthers := isBystander && hasWaitedLong
 	if in.isSteadyLocked() || leavesItToOthers {
 		return in.schedule.Until(in.times.Unit)

@@ -89,9 +89,17 @@ func (f *fixture) open(n int, options ...func(*Config)) *testInstance {
 	var err error
 	in.Instance, err = New(cfg)
 	require.NoError(f.t, err)
-	in.pause.servesUntil.Store(math.MaxInt64) // no loop extends it
+	in.serveUntil(math.MaxInt64) // no loop extends it
 	f.t.Cleanup(func() { require.NoError(f.t, in.Close()) })
 	return in
+}
+
+// serveUntil sets the time on the lease clock until which the hosted replica may serve.
+func (in *testInstance) serveUntil(end time.Duration) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.state.Pause.ServesUntil = end
+	in.servesUntil.Store(int64(end))
 }
 
 // answer gives the instance an answer of Discover.

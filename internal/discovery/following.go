@@ -3,268 +3,174 @@ package discovery
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
-	"github.com/quorumlock/quorumlock/internal/discovery/timing"
-	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-const replacedCluster = "another cluster has replaced this instance's: giving up its locks"
+// This file acts on the reports that make an instance follow a cluster, or give its cluster up.
 
-// following is an instance's relation to the cluster that it follows. Its times are uptimes.
-type following struct {
-	cluster *report.Cluster // nil while it follows none
-	ctx     context.Context // ends when the instance gives the cluster up
-	cancel  context.CancelFunc
-	ran     bool // the instance has learned that the cluster grants locks
-	adopted bool // the cluster was founded without the instance
-	shared  bool // another instance has followed the cluster too; only the log depends on it
-
-	leader   string        // its address, or ""
-	quorumAt time.Duration // when a replica last reported a quorum
-	since    time.Duration // when the instance began to follow the cluster
-
-	hadVotersAt [plan.MaxReplicas + 1]time.Duration // by their number, when it last had that many; any instance may lead next
-
-	foundings uint64 // see locktype.Stats; includes earlier clusters
+// A lifetime lasts while the instance follows one cluster. The links of its client and its replica end with it.
+type lifetime struct {
+	generation uint64          // see state.State.Generation
+	ctx        context.Context // nil while the instance follows no cluster
+	cancel     context.CancelFunc
 }
 
-// quiet returns for how long the cluster has had its chance to report a quorum, and has not.
-func (f *following) quiet(now time.Duration) time.Duration { return now - max(f.quorumAt, f.since) }
-
-// recentVoters returns the highest number of voters that the cluster has had within timing.ProvenAge.
-func (f *following) recentVoters(now time.Duration) int {
-	most := len(f.cluster.Voters())
-	for voters, at := range f.hadVotersAt {
-		if at != 0 && now-at < timing.ProvenAge {
-			most = max(most, voters)
+// applyStateLocked makes the sessions, the hosted replica and the loops follow a transition. The caller must not release
+// Instance.mu in between. If the instance has left a cluster, the program's sessions have ended when this method
+// returns. The hosted replica may still be stopping.
+func (in *Instance) applyStateLocked() {
+	s := in.state
+	if in.lifetime.generation != s.Generation() {
+		if in.lifetime.ctx != nil {
+			in.lifetime.cancel()
+			in.cfg.Client.OnClusterAbandoned()
 		}
+		in.lifetime = lifetime{generation: s.Generation()}
+		if s.Cluster() != nil {
+			in.lifetime.ctx, in.lifetime.cancel = context.WithCancel(in.Ctx)
+		}
+		in.waiting = ""
 	}
-	return most
+	if h := in.hosted; h != nil && h.StopCause() != nil {
+		h.stop(h.StopCause())
+	}
+	if s.Cluster() != nil {
+		in.numVoters.Store(int32(len(s.Cluster().Voters())))
+	}
+	if s.IsEstablished() {
+		in.carryover = backup.Carryover{}
+	}
+	in.signalLocked()
 }
 
 // Foundings returns the fields Foundings and Founded of locktype.Stats.
 func (in *Instance) Foundings() (count uint64, founded time.Time) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.following.ran {
-		founded = time.UnixMilli(in.following.cluster.Start)
+	if in.state.IsEstablished() {
+		founded = time.UnixMilli(in.state.Cluster().Start)
 	}
-	return in.following.foundings, founded
+	return in.state.Foundings(), founded
 }
 
-// hasLeaderLocked reports whether the instance is in contact with a leader, through its replica or through reports.
-func (in *Instance) hasLeaderLocked() bool {
-	f := &in.following
-	if f.leader == "" {
-		return false
-	}
-	isReportLate := in.Uptime()-f.quorumAt > in.times.ReportDue+in.Scheduling.Slack(raft.GoroutineWakeupsPerRead)
-	c := in.contacts[f.leader]
-	hasFailedSince := c != nil && c.err != nil && c.failedAt >= f.quorumAt
-	return !isReportLate && !hasFailedSince
-}
+func (in *Instance) hasLeaderLocked() bool { return in.state.HasLeader(in.now()) }
 
 // learnLocked updates what the instance knows of its cluster from a report, which may be its own. listsUs tells whether
 // the sender's list names this instance.
-func (in *Instance) learnLocked(r *report.Report, listsUs bool) {
-	f := &in.following
-	if !r.Follows(f.cluster) {
-		hasAdopted := in.maybeAdoptLocked(r, listsUs)
-		if !hasAdopted {
-			return
-		}
+func (in *Instance) learnLocked(now state.Time, r *report.Report, listsUs bool) {
+	if !r.Follows(in.state.Cluster()) {
+		return
 	}
-	if r.Address != in.address {
-		f.shared = true
+	wasEstablished := in.state.IsEstablished()
+	hasChanged := in.state.Learn(now, r)
+	if hasChanged {
+		in.applyStateLocked()
 	}
-	if r.Cluster.Version > f.cluster.Version {
-		in.setClusterLocked(r.Cluster)
-	}
-	in.sightings.Learn(r, in.list, in.Uptime())
-	if r.HasQuorum() {
-		in.revision++
-		if leader := r.Replica.Voters[r.Replica.Leader]; leader != f.leader && !in.deniesQuorumLocked(leader, r) {
-			f.leader = leader
-			in.signalLocked()
-		}
-		f.quorumAt = in.Uptime()
-		in.observed.Record(f.cluster, r.Replica, in.Uptime())
-	} else if r.Address == f.leader {
-		f.leader = ""
-		in.signalLocked()
-	}
-	if r.Running() && !f.ran {
-		if !f.adopted {
-			f.foundings++
-			in.sightings.ForgetBefore(f.cluster)
-		}
-		f.ran = true
-		in.carryover = backup.Carryover{}
-		in.replaced = cmp.Or(in.predecessor, in.replaced)
-		in.predecessor = ""
+	if in.state.IsEstablished() && !wasEstablished {
 		in.Go(in.dir.RemoveUnusedReplica)
-		in.signalLocked()
-	}
-	if r.Running() {
-		in.sightings.ForgetOldBefore(f.cluster, in.list)
 	}
 	in.learnRoleLocked(r, listsUs)
 }
 
 // learnRoleLocked takes in what a report from the instance's cluster says about the votes.
 func (in *Instance) learnRoleLocked(r *report.Report, listsUs bool) {
-	f := &in.following
 	h := in.hosted
 	announced := new(report.Roles)
-	isFromLeader := r.Address == f.leader && r.HasQuorum()
-	knowsNoRoles := r.Address != in.address && r.NeedsVote() // a leader of release 6691710f has no newcomers
+	isFromLeader := r.Address == in.state.Leader() && r.HasQuorum()
+	knowsNoRoles := r.Address != in.state.Address() && r.NeedsVote() // a leader of release 6691710f has no newcomers
 	if isFromLeader && (r.Replica.Roles != nil || knowsNoRoles) {
 		announced = cmp.Or(r.Replica.Roles, announced)
 		if h != nil {
 			h.setNewcomersLocked(announced.Newcomers)
 		}
 	}
-	voters := f.cluster.Voters()
-	isMember := h != nil && (voters[h.id] == in.address || slices.Contains(announced.NonVoters, h.id))
+	voters := in.state.Cluster().Voters()
+	isMember := h != nil && (voters[h.ID] == in.state.Address() || slices.Contains(announced.NonVoters, h.ID))
 	isSubstitute := isFromLeader && listsUs && len(voters)+len(announced.NonVoters) >= plan.MaxReplicas
-	cannotVote := in.observed.Level() > in.MaxLevel // waiting for a vote would block the rollback of a release
+	cannotVote := in.state.Observed.Level() > in.MaxLevel // waiting for a vote would block the rollback of a release
 	hasItsPlace := isMember || isSubstitute || cannotVote
-	if f.ran && hasItsPlace && !proc.IsClosed(in.joined) {
+	if in.state.IsEstablished() && hasItsPlace && !proc.IsClosed(in.joined) {
 		close(in.joined)
 	}
 }
 
-// deniesQuorumLocked reports whether the leader that r names has itself reported that it has no quorum. Its followers
-// notice that later, and believing each in turn would start a round of exchanges for every report.
-func (in *Instance) deniesQuorumLocked(leader string, r *report.Report) bool {
-	switch leader {
-	case r.Address:
-		return false
-	case in.address:
-		own := in.replicaStateLocked()
-		return own == nil || !own.Quorum
+// maybeAdoptLocked follows the cluster in r if that takes precedence over the instance's own.
+func (in *Instance) maybeAdoptLocked(now state.Time, r *report.Report) {
+	switch DecideAdoption(in.state, now, r) {
+	case Ignore:
+	case ReportAsReplaced:
+		in.state.NoteReplaced(now, r.Cluster)
+	case Adopt:
+		in.logLossLocked(now, replacedCluster, "address", r.Address, "instance", r.Name())
+		in.logJoining(r.Address)
+		in.state.Adopt(now, r.Cluster)
+		in.applyStateLocked()
 	}
-	c := in.contacts[leader]
-	hasJustReported := c != nil && c.report != nil && in.Uptime()-c.heardAt < in.times.Response
-	return hasJustReported && !c.report.HasQuorum()
 }
 
-// maybeAdoptLocked follows the cluster in r if that takes precedence over the instance's own, and reports whether it did.
-func (in *Instance) maybeAdoptLocked(r *report.Report, listsUs bool) bool {
-	f := &in.following
-	if !r.HasQuorum() || r.Groups != in.cfg.Engine.Groups {
-		return false
+// An Adoption is what an instance does about the cluster in another instance's report.
+type Adoption int
+
+const (
+	Ignore           Adoption = iota
+	Adopt                     // follow the cluster
+	ReportAsReplaced          // tell the cluster to end: its tokens are too low, so stores would refuse its holders
+)
+
+// DecideAdoption judges the cluster in r, which is the latest report of another instance.
+func DecideAdoption(s *state.State, now state.Time, r *report.Report) Adoption {
+	if r.Follows(s.Cluster()) || !r.HasQuorum() || r.Groups != s.Groups {
+		return Ignore
 	}
-	wasReplaced := r.Cluster.ID == in.replaced
-	keepsOwnCluster := f.cluster != nil && !r.Running() // only a cluster that grants locks takes the place of another
+	wasReplaced := r.Cluster.ID == s.Replaced()
+	keepsOwnCluster := s.Cluster() != nil && !r.Running() // only a cluster that grants locks takes the place of another
 	if wasReplaced || keepsOwnCluster {
-		return false
+		return Ignore
 	}
-	isMerge := f.ran && f.quiet(in.Uptime()) < in.times.Stuck
-	if !in.listsAllowLocked(r, listsUs, isMerge) {
-		return false
+	isMerge := s.IsEstablished() && s.Quiet(now) < s.Times.Stuck
+	if !listsAllow(s, r, isMerge) {
+		return Ignore
 	}
-	switch isLower, isKnown := in.hasLowerTokensLocked(r); {
+	isSurelyOfThisDeployment := isMerge || r.List == s.List.Digest
+	switch isLower, isKnown := hasLowerTokens(s, r); {
 	case !isKnown:
-		return false
-	case isLower: // stores would refuse its holders, so it must end
-		if isMerge || r.List == in.list.Digest { // otherwise it may be another deployment's
-			in.replaced = r.Cluster.ID
-		}
-		return false
+		return Ignore
+	case !isLower:
+		return Adopt
+	case isSurelyOfThisDeployment:
+		return ReportAsReplaced
 	}
-	if f.ran {
-		in.Log.Warn(replacedCluster, "address", r.Address, "instance", r.Name())
-	}
-	in.logJoining(r.Address)
-	in.predecessor = ""
-	in.followLocked(r.Cluster)
-	f.adopted = true
-	return true
+	return Ignore
 }
 
-// listsAllowLocked reports whether the lists show that the cluster in r is of this deployment. isMerge tells whether the
+// listsAllow reports whether the lists show that the cluster in r is of this deployment. isMerge tells whether the
 // instance's own cluster may still be running.
-func (in *Instance) listsAllowLocked(r *report.Report, listsUs, isMerge bool) bool {
-	f := &in.following
-	mayBeCutOff := f.ran && mostMembers(f.cluster, in.list.Has) // the own cluster may still run at the listed members
+func listsAllow(s *state.State, r *report.Report, isMerge bool) bool {
+	sender := s.Peers[r.Address]
+	mayBeCutOff := s.IsEstablished() && MostMembers(s.Cluster(), s.List.Has) // the own cluster may still run at the listed members
 	switch {
-	case mayBeCutOff && !in.contacts[r.Address].listsOurCluster:
+	case mayBeCutOff && !sender.ListsOurCluster:
 		return false
 	case isMerge:
-		return r.Cluster.NewerThan(f.cluster) && in.mayMergeLocked(r)
+		return r.Cluster.NewerThan(s.Cluster()) && mayMerge(s, r)
 	}
-	return mayFollow(r, in.list, listsUs)
+	return MayFollow(r, s.List, sender.ListsUs)
 }
 
-// hasLowerTokensLocked reports whether the cluster in r grants tokens below one that the instance has seen in another.
+// hasLowerTokens reports whether the cluster in r grants tokens below one that the instance has seen in another.
 // Only a leader's report tells.
-func (in *Instance) hasLowerTokensLocked(r *report.Report) (isLower, isKnown bool) {
-	knowsOtherToken := !in.observed.Token.IsZero() && !in.observed.TokenOf.Is(r.Cluster)
-	if in.cfg.Engine.Join || !r.ChecksRivals() || !knowsOtherToken {
+func hasLowerTokens(s *state.State, r *report.Report) (isLower, isKnown bool) {
+	knowsOtherToken := !s.Observed.Token.IsZero() && !s.Observed.TokenOf.Is(r.Cluster)
+	if s.Join || !r.ChecksRivals() || !knowsOtherToken {
 		return false, true
 	}
 	lowest := r.Replica.Summary.LowestToken()
-	return lowest < in.observed.Token, !lowest.IsZero()
-}
-
-// abandonLocked gives up the present cluster, if any. The program's sessions have ended when it returns, but the hosted
-// replica may still be stopping.
-func (in *Instance) abandonLocked() {
-	f := &in.following
-	if f.cluster != nil {
-		f.cancel()
-		in.cfg.Client.OnClusterAbandoned()
-	}
-	*f = following{quorumAt: f.quorumAt, since: in.Uptime(), foundings: f.foundings}
-	in.founding = false
-	in.waiting = ""
-	in.observed.Summary = nil
-	in.giveUpResumingLocked(cmp.Or(in.resumeObstacleLocked(), "the instances have agreed on a new cluster"))
-	in.revision++
-	in.signalLocked()
-}
-
-// followLocked abandons the present cluster, and follows c.
-func (in *Instance) followLocked(c *report.Cluster) {
-	in.abandonLocked()
-	in.following.ctx, in.following.cancel = context.WithCancel(in.Ctx)
-	in.setClusterLocked(c)
-}
-
-// setClusterLocked records the members of the cluster that the instance follows.
-func (in *Instance) setClusterLocked(c *report.Cluster) {
-	in.following.hadVotersAt[min(len(in.following.cluster.Voters()), plan.MaxReplicas)] = in.Uptime()
-	in.following.cluster = c
-	in.numVoters.Store(int32(len(c.Voters())))
-	if h := in.hosted; h != nil && h.cluster.ID == c.ID && !c.HasMember(h.id) {
-		h.stop(errs.ErrRemoved)
-	}
-	in.membersChangedLocked()
-}
-
-// membersChangedLocked acts on new members, from the leader or from the log of the hosted replica. Either may be ahead.
-func (in *Instance) membersChangedLocked() {
-	c := in.following.cluster
-	members := make(map[uint64]string)
-	if c == nil {
-		return
-	}
-	if own := in.replicaStateLocked(); own != nil && own.Voters[own.ID] != "" { // until it votes, its log may be far behind
-		maps.Copy(members, own.Voters)
-	}
-	for _, m := range c.Members {
-		members[m.ID] = cmp.Or(m.Address, members[m.ID])
-	}
-	in.sightings.SetMembers(c, members, in.Uptime())
-	in.revision++
-	in.signalLocked()
+	return lowest < s.Observed.Token, !lowest.IsZero()
 }

@@ -31,10 +31,10 @@ func TestWallClocksMakeNoInstanceForgetAMember(t *testing.T) {
 
 			time.Sleep(timing.MaxAnswerAge)
 			a.hear(delayed)
-			require.True(t, a.sightings.Knows(proposed), "waiting makes the answer no later")
+			require.True(t, a.state.Sightings.Knows(proposed), "waiting makes the answer no later")
 			a.answer(1, 2)
 			a.hear(delayed)
-			require.False(t, a.sightings.Knows(proposed), "no cached answer can hide host 3 any more")
+			require.False(t, a.state.Sightings.Knows(proposed), "no cached answer can hide host 3 any more")
 		})
 	}
 }

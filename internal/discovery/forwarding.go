@@ -26,29 +26,29 @@ func (v forwardingView) Leader() forward.Leader {
 	in := v.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if !in.following.ran || !in.hasLeaderLocked() {
+	if !in.state.IsEstablished() || !in.hasLeaderLocked() {
 		return forward.Leader{WaitReason: in.waitReasonLocked()}
 	}
-	return forward.Leader{Address: in.following.leader, IsSelf: in.following.leader == in.address}
+	return forward.Leader{Address: in.state.Leader(), IsSelf: in.state.Leader() == in.state.Address()}
 }
 
 func (v forwardingView) Voters() forward.Voters {
 	in := v.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if !in.following.ran {
+	if !in.state.IsEstablished() {
 		return forward.Voters{WaitReason: in.waitReasonLocked()}
 	}
-	addresses := slices.Sorted(maps.Values(in.following.cluster.Voters()))
+	addresses := slices.Sorted(maps.Values(in.state.Cluster().Voters()))
 	if in.hosted == nil {
-		addresses = slices.DeleteFunc(addresses, func(address string) bool { return address == in.address })
+		addresses = slices.DeleteFunc(addresses, func(address string) bool { return address == in.state.Address() })
 	}
 	voters := forward.Voters{
 		HasRun:    true,
-		ClusterID: in.following.cluster.ID,
-		Lifetime:  in.following.ctx,
+		ClusterID: in.state.Cluster().ID,
+		Lifetime:  in.lifetime.ctx,
 		Addresses: addresses,
-		IsSilent:  in.Uptime()-in.following.quorumAt >= in.silenceLimit(),
+		IsSilent:  in.Uptime()-in.state.QuorumAt() >= in.silenceLimit(),
 	}
 	if voters.IsSilent {
 		voters.WaitReason = in.waitReasonLocked()
@@ -60,7 +60,7 @@ func (v forwardingView) NextToDial(addresses []string) string {
 	v.in.mu.Lock()
 	defer v.in.mu.Unlock()
 	next := v.order.nextLocked(addresses)
-	if v.in.following.cluster != nil { // the instance may have given its cluster up since Voters returned
+	if v.in.state.Cluster() != nil { // the instance may have given its cluster up since Voters returned
 		v.order.refreshLocked()
 	}
 	return next
@@ -76,10 +76,10 @@ func (v forwardingView) Replica() *forward.HostedReplica {
 	v.in.mu.Lock()
 	defer v.in.mu.Unlock()
 	h := v.in.hosted
-	if h == nil || h.replica == nil {
+	if h == nil || h.node == nil {
 		return nil
 	}
-	return &forward.HostedReplica{ClusterID: h.cluster.ID, Lifetime: h.ctx, Serving: h.links, Call: h.replica.Call}
+	return &forward.HostedReplica{ClusterID: h.Cluster.ID, Lifetime: h.ctx, Serving: h.links, Call: h.node.Call}
 }
 
 func (v forwardingView) MayServe() bool { return v.in.MayServe() }

@@ -3,7 +3,6 @@ package discovery
 import (
 	"context"
 	"errors"
-	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -13,17 +12,15 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/members"
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-var errAbandoned = errors.New("quorumlock: the cluster was given up")
-
 // A hosted is the replica that an instance hosts, from its invitation until its directory is free again.
 type hosted struct {
-	id      uint64
-	cluster *report.Cluster // as it was at the invitation
+	*state.Replica // Instance.mu guards it, except for its ID and Cluster
 
 	ctx       context.Context // ends when the replica must stop
 	stop      context.CancelCauseFunc
@@ -34,9 +31,7 @@ type hosted struct {
 	muted     atomic.Bool   // its end is expected, so its log would only alarm
 
 	// Instance.mu guards the fields below.
-	replica   Replica // nil while it starts, and then constant
-	state     report.ReplicaState
-	stateAt   time.Duration      // uptime
+	node      Replica            // nil while it starts, and then constant
 	manifest  string             // see dir.ReplicaRecord; "" unless the replica runs
 	reopening *dir.ReplicaRecord // of the former process, until the replica has opened or failed to
 	attempts  int                // see dir.ReplicaRecord
@@ -46,9 +41,9 @@ type hosted struct {
 }
 
 func (h *hosted) setNewcomersLocked(ids []uint64) {
-	if h.replica != nil && !slices.Equal(h.newcomers, ids) {
+	if h.node != nil && !slices.Equal(h.newcomers, ids) {
 		h.newcomers = ids
-		h.replica.SetNewcomers(ids)
+		h.node.SetNewcomers(ids)
 	}
 }
 
@@ -57,36 +52,20 @@ func (in *Instance) Hosted() Replica {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if h := in.hosted; h != nil && h.links.Err() == nil && in.MayServe() {
-		return h.replica
+		return h.node
 	}
 	return nil
 }
 
-// replicaStateLocked describes the replica that this instance hosts in the cluster that it follows, or returns nil.
-func (in *Instance) replicaStateLocked() *report.ReplicaState {
-	h := in.hosted
-	switch {
-	case in.founding:
-		return &report.ReplicaState{ID: report.FounderID}
-	case h == nil || !h.cluster.Is(in.following.cluster):
-		return nil
-	}
-	state := h.state
-	if h.ctx.Err() != nil || in.Uptime()-h.stateAt > in.silenceLimit() { // a stalled disk can block the updates
-		state.Quorum = false
-	}
-	return &state
-}
-
 func (in *Instance) isAvailableLocked() bool {
-	return in.hosted == nil && !in.leaving && in.Uptime() >= in.hostAfter
+	return in.hosted == nil && !in.state.Leaving && in.Uptime() >= in.state.HostAfter
 }
 
 // acceptInvitation starts the replica that the leader, whose report is from, has added for this instance.
 func (in *Instance) acceptInvitation(inv *report.Invitation, from *report.Report) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	switch c := in.following.cluster; {
+	switch c := in.state.Cluster(); {
 	case !from.Follows(c) || from.Replica == nil || !c.HasMember(inv.Replica):
 		return errors.New("it follows another cluster")
 	case !in.isAvailableLocked():
@@ -102,9 +81,9 @@ func (in *Instance) acceptInvitation(inv *report.Invitation, from *report.Report
 
 // hostLocked starts a replica of the cluster that the instance follows. configure says how it enters that cluster.
 func (in *Instance) hostLocked(id uint64, useDir dir.UseFunc, configure func(*ReplicaConfig)) {
-	c := in.following.cluster
-	h := &hosted{id: id, cluster: c, retire: make(chan struct{}, 1), done: make(chan struct{}), state: report.ReplicaState{ID: id}}
-	h.ctx, h.stop = context.WithCancelCause(in.following.ctx)
+	c := in.state.Cluster()
+	h := &hosted{Replica: in.state.StartReplica(id), retire: make(chan struct{}, 1), done: make(chan struct{})}
+	h.ctx, h.stop = context.WithCancelCause(in.lifetime.ctx)
 	h.links, h.stopLinks = context.WithCancel(h.ctx)
 	// The instance may serve again once it has given this replica up, so the replica is checked last.
 	mayServe := func() bool { return in.MayServe() && h.ctx.Err() == nil }
@@ -113,14 +92,13 @@ func (in *Instance) hostLocked(id uint64, useDir dir.UseFunc, configure func(*Re
 	e := &cfg.Engine
 	e.Cluster += "/" + c.ID // replicas of different foundings reject each other
 	e.ReplicaID = id
-	e.Address = in.address
+	e.Address = in.state.Address()
 	e.Restore = ""
 	e.RememberedIDs = members.RememberedIDs
 	e.NetListen = func(string) (net.Listener, error) { return in.transport.Load().Share(), nil }
 	e.Logger = in.NamingLogger(&h.muted)
 	configure(&cfg)
 	in.hosted = h
-	in.revision++
 	if !in.Go(func() { in.host(h, useDir, cfg) }) {
 		close(h.done)
 	}
@@ -135,10 +113,10 @@ func (in *Instance) host(h *hosted, useDir dir.UseFunc, cfg ReplicaConfig) {
 		if err != nil {
 			return err
 		}
-		in.Log.Debug("hosting a replica", "replica", h.id)
+		in.Log.Debug("hosting a replica", "replica", h.ID)
 		manifest := dir.ManifestVersion(path)
 		in.mu.Lock()
-		h.replica = r
+		h.node = r
 		h.manifest = manifest
 		h.reopening = nil
 		in.signalLocked()
@@ -160,24 +138,21 @@ func (in *Instance) host(h *hosted, useDir dir.UseFunc, cfg ReplicaConfig) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if h.ctx.Err() != nil || errors.Is(err, errs.ErrRemoved) {
-		in.Log.Debug("no longer hosting a replica", "replica", h.id)
+		in.Log.Debug("no longer hosting a replica", "replica", h.ID)
 	} else {
-		in.Log.Warn("the hosted replica has failed", "replica", h.id, "err", err)
-		in.hostErr = err
-		in.hostAfter = in.Uptime() + in.hostBackoff.Next()
+		in.Log.Warn("the hosted replica has failed", "replica", h.ID, "err", err)
+		in.state.HostErr = err
+		in.state.HostAfter = in.Uptime() + in.hostBackoff.Next()
 	}
 	h.stop(err)
 	if in.hosted == h {
 		in.hosted = nil
 	}
-	if f := &in.following; f.leader == in.address {
-		f.leader = ""
-	}
-	in.revision++
+	in.state.EndReplica(h.Replica)
 	in.signalLocked()
 }
 
-// watch keeps h.state up to date until the replica must stop or has failed, and returns the cause.
+// watch keeps h.State up to date until the replica must stop or has failed, and returns the cause.
 func (in *Instance) watch(h *hosted, r Replica) error {
 	var drain sync.WaitGroup
 	defer drain.Wait()
@@ -188,12 +163,12 @@ func (in *Instance) watch(h *hosted, r Replica) error {
 	var summaryAt, checkedAt time.Duration
 	for {
 		steadyFor, changed := in.steadyFor(r) // before RaftState, so that no change is missed
-		state := r.RaftState()
+		view := r.RaftState()
 		if err := r.Err(); err != nil { // after RaftState, which means nothing once the replica has failed
 			return err
 		}
-		leads := state.Quorum && state.Leader == h.id
-		lacksTokens := state.Ready && led.LowestToken().IsZero()
+		leads := view.Quorum && view.Leader == h.ID
+		lacksTokens := view.Ready && led.LowestToken().IsZero()
 		isSummaryOld := in.Uptime()-summaryAt >= in.times.AlmostUnit/2
 		if !leads {
 			led = nil
@@ -202,11 +177,11 @@ func (in *Instance) watch(h *hosted, r Replica) error {
 			led = report.Summarize(status)
 			summaryAt = in.Uptime()
 		}
-		in.updateState(h, state, led)
+		in.updateState(h, view, led)
 		interval := in.times.ReplicaPoll
-		if !state.Ready && h.cluster.Version > 0 { // the leader waits for it
+		if !view.Ready && h.Cluster.Version > 0 { // the leader waits for it
 			interval = in.times.CatchUpPoll
-		} else if state.Quorum {
+		} else if view.Quorum {
 			interval = in.schedule.Until(max(interval, steadyFor))
 		}
 		in.Sleep(interval, h.ctx.Done(), r.Stopped(), changed)
@@ -225,7 +200,7 @@ func (in *Instance) watch(h *hosted, r Replica) error {
 // steadyFor returns for how long the state of r needs no poll, unless changed is closed.
 func (in *Instance) steadyFor(r Replica) (d time.Duration, changed <-chan struct{}) {
 	in.mu.Lock()
-	isSteady := in.isSteadyLocked() && in.hosted != nil && in.hosted.state.Ready
+	isSteady := in.isSteadyLocked() && in.hosted != nil && in.hosted.State.Ready
 	in.mu.Unlock()
 	if !isSteady {
 		return 0, nil
@@ -233,33 +208,31 @@ func (in *Instance) steadyFor(r Replica) (d time.Duration, changed <-chan struct
 	return r.Roster().Steady()
 }
 
-func (in *Instance) updateState(h *hosted, state report.RaftState, led *report.Summary) {
+func (in *Instance) updateState(h *hosted, view report.RaftState, led *report.Summary) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	before := h.state.RaftState
-	h.state.RaftState = state
-	h.state.Summary = led
-	h.stateAt = in.Uptime()
+	now := in.now()
+	h.State.Summary = led
 	if led == nil {
-		h.state.Roles = nil
+		h.State.Roles = nil
 	}
-	if state.Ready {
-		in.hostErr = nil
+	if view.Ready {
+		in.state.HostErr = nil
 		in.hostBackoff.Reset()
 	}
-	leaderHasChanged := before.Quorum != state.Quorum || before.Leader != state.Leader
-	votersHaveChanged := !maps.Equal(before.Voters, state.Voters)
-	if before.Ready != state.Ready || leaderHasChanged || votersHaveChanged {
-		in.membersChangedLocked()
+	hasChanged := in.state.UpdateReplica(now, h.Replica, view)
+	if hasChanged {
+		in.signalLocked()
 	}
-	in.learnLocked(&report.Report{Address: in.address, Cluster: in.following.cluster, Replica: in.replicaStateLocked()}, true /* listsUs */)
+	own := &report.Report{Address: in.state.Address(), Cluster: in.state.Cluster(), Replica: in.state.ReplicaState(now)}
+	in.learnLocked(now, own, true /* listsUs */)
 }
 
 // hostedLocked returns the given replica of c if this instance hosts it, and otherwise nil. c may be nil.
 func (in *Instance) hostedLocked(c *report.Cluster, id uint64) *hosted {
 	h := in.hosted
-	hasStarted := h != nil && h.replica != nil
-	if hasStarted && h.cluster.Is(c) && h.id == id {
+	hasStarted := h != nil && h.node != nil
+	if hasStarted && h.Cluster.Is(c) && h.ID == id {
 		return h
 	}
 	return nil
@@ -274,7 +247,7 @@ func (in *Instance) promote(c *report.Cluster, id uint64) error {
 	if h == nil {
 		return errors.New("it does not host that replica")
 	}
-	return h.replica.Roster().Promote()
+	return h.node.Roster().Promote()
 }
 
 // retire makes the given replica of c hand over its duties, if this instance hosts it.
@@ -282,7 +255,7 @@ func (in *Instance) retire(c *report.Cluster, id uint64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if h := in.hostedLocked(c, id); h != nil {
-		h.state.Retiring = true
+		h.State.Retiring = true
 		proc.Signal(h.retire)
 	}
 }
@@ -299,7 +272,7 @@ func (in *Instance) drainOnRequest(ctx context.Context, h *hosted, r Replica) {
 	h.stopLinks()
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	h.state.Drained = true
+	h.State.Drained = true
 	h.drainErr = err
 	in.signalLocked()
 }

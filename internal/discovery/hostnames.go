@@ -100,10 +100,10 @@ func (in *Instance) NameOfReplica(id uint64) string {
 func (in *Instance) refreshNamesLocked() {
 	if in.cfg.Client.Keys != nil {
 		keys := in.cfg.Client.Keys()
-		in.label.Key = keys[len(keys)-1]
+		in.state.Label.Key = keys[len(keys)-1]
 	}
-	members := in.sightings.Addresses()
+	members := in.state.Sightings.Addresses()
 	in.names.keepOnly(func(address string) bool {
-		return address == in.address || in.contacts[address] != nil || in.list.Has(address) || slices.Contains(members, address)
+		return address == in.state.Address() || in.contacts[address] != nil || in.state.List.Has(address) || slices.Contains(members, address)
 	})
 }

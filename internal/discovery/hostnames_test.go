@@ -7,10 +7,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
 )
 
 func TestNamesAreBounded(t *testing.T) {
-	in := &Instance{names: newHostnames(), list: listOf(1, 1)}
+	in := &Instance{names: newHostnames(), state: &state.State{List: listOf(1, 1)}}
 	const last = 2 * maxNamedReplicas
 	for id := uint64(2); id <= last; id++ {
 		in.names.learn(&report.Report{

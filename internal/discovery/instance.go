@@ -13,8 +13,6 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
-	"github.com/quorumlock/quorumlock/internal/discovery/list"
-	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
@@ -44,96 +42,81 @@ type Config struct {
 	OnOutage func(reason string)
 }
 
-// An Instance is one process's part in discovery.
+// An Instance is one process's part in discovery. It runs the loops and does the I/O. Package state has what the instance
+// knows, and package rules decides what the instance may do.
 type Instance struct {
 	*proc.Env
-	cfg       Config
-	times     timing.Times
-	id        string
-	names     *hostnames
-	resolver  resolver
-	dir       *dir.Directory
-	recorder  recorder
-	schedule  raft.Schedule                  // shared with the hosted replica
-	transport atomic.Pointer[peer.Transport] // nil until the instance has an address
-	numVoters atomic.Int32                   // of the cluster that it follows; lets the client count them without mu
-	wake      chan struct{}                  // makes the instance exchange reports now
-	replan    chan struct{}                  // makes a leader plan the members now
-	joined    chan struct{}                  // see Joined
+	cfg         Config
+	times       timing.Times
+	names       *hostnames
+	resolver    resolver
+	dir         *dir.Directory
+	recorder    recorder
+	schedule    raft.Schedule                  // shared with the hosted replica
+	transport   atomic.Pointer[peer.Transport] // nil until the instance has an address
+	numVoters   atomic.Int32                   // of the cluster that it follows; lets the client count them without mu
+	servesUntil atomic.Int64                   // a copy of state.Pause.ServesUntil, which lets a request check it without mu
+	wake        chan struct{}                  // makes the instance exchange reports now
+	replan      chan struct{}                  // makes a leader plan the members now
+	joined      chan struct{}                  // see Joined
 
 	tableTimeout raft.Timeout     // for the leader's table of instances
 	formerRecord *dir.Record      // what the directory had at the start, whoever left it; after New, only listLoop uses it
 	checkedList  []string         // the answer by which the own name was last checked; only listLoop uses it
 	listener     *movableListener // nil until the instance listens; after New, only listLoop uses it
 
-	mu          sync.Mutex    // guards the fields below; acquired before the mutexes of the client
-	address     string        // "" until it is found in the list
-	addressErr  error         // why there is no address, or why it is not this instance's alone
-	moving      bool          // the list has this machine under another address, which the instance takes once it hosts no replica
-	movedAt     time.Duration // the uptime at which it last changed its address; only later answers must name the new one
-	ownIP       netip.Addr    // see watchOwnIP
-	listing     *dir.Listing  // nil without StaysListed, and while the list lacks the address
-	hasLostIP   bool          // the machine no longer has ownIP
-	label       report.Label
-	list        *list.List
-	contacts    map[string]*contact // the other instances, by address
+	mu       sync.Mutex   // guards the fields below; acquired before the mutexes of the client
+	state    *state.State // call applyStateLocked after a transition that changes the cluster or its members, or stops the replica
+	lifetime lifetime
+
+	ownIP  netip.Addr // see watchOwnIP
+	moving bool       // the list has this machine under another address, which the instance takes once it hosts no replica
+
+	contacts    map[string]*contact // one for each of state.Peers
 	turn        int                 // position in the list of the next address to try in a search
 	searchAfter time.Duration       // the uptime at which that one is due
 	seq         uint64              // see report.Report
-	revision    uint64              // see report.Report
-	leaving     bool                // Shutdown was called
 	hurried     bool                // see report.Report
+	waiting     string              // see report.Report
 	logsOutage  bool                // the last result of AssessClient was an outage, which the client logs
 
-	formerAge      time.Duration // the age that the former process has recorded
-	crashes        int           // of the former processes in a row; see recentCrashesLocked
-	formerKeys     []string      // and its keys, until the client has them
-	formerPromises list.Promises // and its promises, which forbid a founding but no resumption
-	resuming       *resumption
-	promises       list.Promises
-	absentAt       time.Duration // the latest uptime at which it was unlisted or paused, and so may have missed a founding
+	formerAge  time.Duration // the age that the former process has recorded
+	crashes    int           // of the former processes in a row; see recentCrashesLocked
+	formerKeys []string      // and its keys, until the client has them
 
-	following   following
-	predecessor string // ID of the cluster that it gave up for a founding, until it follows one that runs
-	replaced    string // see report.Report
-	sightings   list.Sightings
-	rivalHosts  list.Promises // see noteRivalHostLocked
-	hosted      *hosted
-	hostErr     error         // why the last replica has failed
-	hostAfter   time.Duration // the uptime until which it hosts no other
+	hosted      *hosted // runs state.Replica, or is nil
 	hostBackoff backoff.Exponential
-
-	founding  bool             // this instance has proposed the cluster that it follows, and awaits the answers
-	waiting   string           // see report.Report
-	carryover backup.Carryover // kept until a cluster runs
-	observed  state.Observed
-	rollout   rollout
-	clocks    clocks
-	pause     pauseGuard
+	carryover   backup.Carryover // kept until a cluster runs
+	rollout     rollout
+	clocks      clocks
 }
 
 // New checks the directory and, if the address is known, listens. The caller must then call Start or Close.
 func New(cfg Config) (*Instance, error) {
-	hostname, _ := os.Hostname() // without one, the address names the instance
 	in := &Instance{
-		Env:            proc.New(cfg.Process),
-		cfg:            cfg,
-		id:             rand.Text(),
-		label:          report.Label{Host: cmp.Or(cfg.Engine.Host, hostname)},
-		names:          newHostnames(),
-		contacts:       make(map[string]*contact),
-		sightings:      make(list.Sightings),
-		promises:       make(list.Promises),
-		formerPromises: make(list.Promises),
-		rivalHosts:     make(list.Promises),
-		wake:           make(chan struct{}, 1),
-		replan:         make(chan struct{}, 1),
-		joined:         make(chan struct{}),
+		Env:      proc.New(cfg.Process),
+		cfg:      cfg,
+		names:    newHostnames(),
+		contacts: make(map[string]*contact),
+		wake:     make(chan struct{}, 1),
+		replan:   make(chan struct{}, 1),
+		joined:   make(chan struct{}),
 	}
 	in.times = timing.Derive(in.Env)
-	in.list = list.New(in.times.AnswerAge)
+	in.state = state.New(state.Config{
+		ID:           rand.Text(),
+		Groups:       cfg.Engine.Groups,
+		Join:         cfg.Engine.Join,
+		HasBackup:    cfg.Engine.Restore != "",
+		StaysListed:  cfg.Engine.StaysListed,
+		NetNamespace: cfg.Engine.NetNamespace,
+		Times:        in.times,
+		NameOf:       in.nameOf,
+	})
+	hostname, _ := os.Hostname() // without one, the address names the instance
+	in.state.Label.Host = cmp.Or(cfg.Engine.Host, hostname)
 	in.clocks = clocks{env: in.Env, nameOf: in.nameOf, compared: make(chan struct{})}
-	in.rollout = rollout{times: &in.times, list: in.list, groups: cfg.Engine.Groups}
+	in.rollout = rollout{times: &in.times, list: in.state.List, groups: cfg.Engine.Groups}
 	in.hostBackoff = backoff.Exponential{Min: in.times.MinHostBackoff, Max: in.times.MaxHostBackoff}
 	in.tableTimeout.MaxFactor = 4 // a page has other reads to make
 	in.cfg.Engine.Schedule = &in.schedule
@@ -165,6 +148,13 @@ func (in *Instance) Start() {
 	in.Goroutines.Go(in.exchangeLoop)
 	in.Goroutines.Go(in.planLoop)
 	in.Goroutines.Go(in.recordLoop)
+}
+
+// now reads the clocks for a rule or a transition. The lease clock comes first, since it reveals a pause of the process.
+// The other clocks must then be from after that pause.
+func (in *Instance) now() state.Time {
+	lease := in.LeaseClock()
+	return state.Time{Lease: lease, Uptime: in.Uptime(), Wall: in.Clock.Now(), WakeupDelay: in.Scheduling.Slack(1)}
 }
 
 // sleepAtLeast sleeps for d or until wake is ready, but at least for minPause. It reports whether the instance still runs.

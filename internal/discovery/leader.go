@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
@@ -35,13 +36,13 @@ func (in *Instance) planLoop() {
 	for interval := in.times.Unit; in.Sleep(interval, in.replan); {
 		in.mu.Lock()
 		h := in.hosted
-		state := in.replicaStateLocked()
-		isRunning := state != nil && state.Ready && state.Quorum
+		own := in.state.ReplicaState(in.now())
+		isRunning := own != nil && own.Ready && own.Quorum
 		switch {
-		case !isRunning || state.Leader != state.ID:
+		case !isRunning || own.Leader != own.ID:
 			l = nil
 		case l == nil || l.hosted != h:
-			l = &leadership{in: in, hosted: h, replica: h.replica, since: in.Uptime(), settledAt: in.Uptime()}
+			l = &leadership{in: in, hosted: h, replica: h.node, since: in.Uptime(), settledAt: in.Uptime()}
 		}
 		in.mu.Unlock()
 		interval = in.times.Unit
@@ -62,7 +63,7 @@ func (l *leadership) round() time.Duration {
 	ctx, cancel := in.Clock.WithTimeout(l.hosted.ctx, attempt.TimeLimit+in.Scheduling.Slack(raft.GoroutineWakeupsPerHandshake))
 	defer cancel()
 	memberships, err := l.announceMembers(ctx)
-	if err != nil || l.replica.RaftState().Leader != l.hosted.id { // it may just have handed over the leadership
+	if err != nil || l.replica.RaftState().Leader != l.hosted.ID { // it may just have handed over the leadership
 		return in.times.Round
 	}
 	s, ok := l.situation(memberships, l.replica.Voters())
@@ -98,8 +99,8 @@ func (l *leadership) announceRoles(r *report.Roles) {
 	in := l.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if !r.Equal(l.hosted.state.Roles) {
-		l.hosted.state.Roles = r
+	if !r.Equal(l.hosted.State.Roles) {
+		l.hosted.State.Roles = r
 		l.hosted.setNewcomersLocked(r.Newcomers)
 		proc.Signal(in.wake)
 	}
@@ -111,7 +112,7 @@ func (l *leadership) announceMembers(ctx context.Context) ([]raft.Membership, er
 	if err != nil {
 		return nil, err
 	}
-	c := &report.Cluster{ID: l.hosted.cluster.ID, Start: l.hosted.cluster.Start}
+	c := &report.Cluster{ID: l.hosted.Cluster.ID, Start: l.hosted.Cluster.Start}
 	for _, m := range memberships {
 		c.Version += m.ConfigChangeID
 		for _, x := range m.Members {
@@ -125,9 +126,9 @@ func (l *leadership) announceMembers(ctx context.Context) ([]raft.Membership, er
 	in := l.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	known := in.following.cluster
+	known := in.state.Cluster()
 	if !c.Is(known) {
-		return nil, errAbandoned
+		return nil, state.ErrAbandoned
 	}
 	for i, m := range c.Members { // gossip may not have brought the address of a new member yet
 		if j := slices.IndexFunc(known.Members, func(other report.Member) bool { return other.ID == m.ID }); m.Address == "" && j >= 0 {
@@ -137,7 +138,8 @@ func (l *leadership) announceMembers(ctx context.Context) ([]raft.Membership, er
 	hasNewAddress := c.Version == known.Version && !slices.Equal(c.Members, known.Members)
 	if c.Version > known.Version || hasNewAddress {
 		l.logVoterChanges(known, c)
-		in.setClusterLocked(c)
+		in.state.SetMembers(in.now(), c)
+		in.applyStateLocked()
 	}
 	return memberships, nil
 }
@@ -158,8 +160,8 @@ func (l *leadership) take(ctx context.Context, s plan.Step) error {
 		return err
 	case plan.StepRetire:
 		in.Log.Debug("retiring a voter", "replica", s.ID, "address", s.Address, "instance", in.nameOf(s.Address), "why", s.Reason)
-		if s.ID == l.hosted.id {
-			in.retire(l.hosted.cluster, s.ID)
+		if s.ID == l.hosted.ID {
+			in.retire(l.hosted.Cluster, s.ID)
 			return nil
 		}
 		_, err := in.call(ctx, s.Address, report.Message{Retire: s.ID})
@@ -177,7 +179,7 @@ func (l *leadership) invite(ctx context.Context, address string) error {
 	switch response, err := l.in.call(ctx, address, report.Message{}); { // its last report may be seconds old
 	case err != nil:
 		return err
-	case !response.Report.Available || !response.Report.Follows(l.hosted.cluster):
+	case !response.Report.Available || !response.Report.Follows(l.hosted.Cluster):
 		return errors.New("it is no longer available")
 	}
 	inv := new(report.Invitation)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
@@ -17,8 +18,8 @@ func TestLastVoterWaitsForARemovedReplicaToStop(t *testing.T) {
 		in, c := f.open(1), clusterOf(1, 5, 1)
 		in.settle(1, 2)
 		time.Sleep(time.Minute)
-		l := &leadership{in: in.Instance, hosted: &hosted{id: 1, cluster: c}, since: in.Uptime()}
-		in.following.cluster = c
+		l := &leadership{in: in.Instance, hosted: &hosted{Replica: &state.Replica{ID: 1, Cluster: c}}, since: in.Uptime()}
+		in.state.Adopt(in.now(), c)
 		waits := func() bool {
 			in.hear(voterReport(c, 2))
 			s, ok := l.situation([]raft.Membership{{Removed: map[uint64]bool{2: true}}}, nil)
@@ -36,8 +37,8 @@ func TestLastVoterStopsOnlyByACurrentList(t *testing.T) {
 		in, c := f.open(1), clusterOf(1, 5, 1)
 		in.settle(1)
 		time.Sleep(time.Second)
-		l := &leadership{in: in.Instance, hosted: &hosted{id: 1, cluster: c}, since: in.Uptime()}
-		in.following.cluster = c
+		l := &leadership{in: in.Instance, hosted: &hosted{Replica: &state.Replica{ID: 1, Cluster: c}}, since: in.Uptime()}
+		in.state.Adopt(in.now(), c)
 		steps := func(overdue bool) []plan.Step {
 			s, ok := l.situation([]raft.Membership{{}}, nil)
 			require.True(t, ok)

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/link"
 )
 
@@ -42,7 +43,7 @@ func (d *linkDialer) nextLocked(voters []string) string {
 		voters = answering
 	}
 	rank := func(address string) uint64 {
-		if address == d.in.address {
+		if address == d.in.state.Address() {
 			return 0
 		}
 		return maphash.String(d.seed, address)
@@ -57,7 +58,7 @@ func (d *linkDialer) nextLocked(voters []string) string {
 
 // isSilentLocked reports whether a recent exchange with a voter has failed, or has brought no report yet.
 func (d *linkDialer) isSilentLocked(address string) bool {
-	if address == d.in.address {
+	if address == d.in.state.Address() {
 		return d.in.hosted == nil
 	}
 	c := d.in.contacts[address]
@@ -65,14 +66,14 @@ func (d *linkDialer) isSilentLocked(address string) bool {
 		return false
 	}
 	awaitsReport := c.busy && d.in.reportFromLocked(address) == nil
-	return c.err != nil || awaitsReport
+	return c.Err != nil || awaitsReport
 }
 
 // refreshLocked asks the members for the present voters at a redial. The leader tells only members of a change, and an
 // only voter can hand over and end between two reports of another instance.
 func (d *linkDialer) refreshLocked() {
 	if in := d.in; d.dials > 1 && in.hosted == nil {
-		for _, m := range in.following.cluster.Members {
+		for _, m := range in.state.Cluster().Members {
 			in.startExchangeLocked(m.Address)
 		}
 	}
@@ -84,18 +85,18 @@ func (d *linkDialer) dial(ctx context.Context) (link.Stream, error) {
 	for {
 		changed := in.Changed.Wait()
 		in.mu.Lock()
-		f := in.following
-		request := report.LinkRequest{Address: in.address}
+		lifetime := in.lifetime.ctx
+		request := report.LinkRequest{Address: in.state.Address()}
 		target := ""
-		if voters := f.cluster.Voters(); f.ran && len(voters) > 0 {
-			request.Cluster = f.cluster.ID
+		if voters := in.state.Cluster().Voters(); in.state.IsEstablished() && len(voters) > 0 {
+			request.Cluster = in.state.Cluster().ID
 			target = d.nextLocked(slices.Collect(maps.Values(voters)))
 			d.refreshLocked() // after the choice, since a voter that was just asked counts as silent
 		}
 		reason := in.waitReasonLocked()
 		in.mu.Unlock()
 		if target != "" {
-			return in.openLink(ctx, f.ctx, target, &request)
+			return in.openLink(ctx, lifetime, target, &request)
 		}
 		select {
 		case <-changed:
@@ -108,13 +109,14 @@ func (d *linkDialer) dial(ctx context.Context) (link.Stream, error) {
 // DialHosted opens a link to the hosted replica.
 func (in *Instance) DialHosted(ctx context.Context) (link.Stream, error) {
 	in.mu.Lock()
-	f := in.following
-	address := in.address
+	c := in.state.Cluster()
+	lifetime := in.lifetime.ctx
+	address := in.state.Address()
 	in.mu.Unlock()
-	if f.cluster == nil {
-		return nil, errAbandoned
+	if c == nil {
+		return nil, state.ErrAbandoned
 	}
-	return in.openLink(ctx, f.ctx, address, &report.LinkRequest{Address: address, Cluster: f.cluster.ID})
+	return in.openLink(ctx, lifetime, address, &report.LinkRequest{Address: address, Cluster: c.ID})
 }
 
 // openLink opens a link to the replica at address, which lasts at most until lifetime ends.
@@ -154,9 +156,9 @@ func (in *Instance) serveLink(request *report.LinkRequest, s link.Stream) {
 	in.mu.Lock()
 	h := in.hosted
 	var r Replica
-	hostsCluster := h != nil && h.cluster.ID == request.Cluster
+	hostsCluster := h != nil && h.Cluster.ID == request.Cluster
 	if hostsCluster && h.links.Err() == nil && in.MayServe() {
-		r = h.replica
+		r = h.node
 	}
 	in.mu.Unlock()
 	if r != nil { // each instance is a tenant of its own, even if several share a machine

@@ -44,7 +44,7 @@ func (in *Instance) listLoop() {
 			}
 			in.mu.Lock()
 			isSteady = in.isSteadyLocked()
-			isDue := !isSteady || in.list.MayBeBehind
+			isDue := !isSteady || in.state.List.MayBeBehind
 			in.mu.Unlock()
 			if isDue {
 				break
@@ -56,25 +56,19 @@ func (in *Instance) listLoop() {
 func (in *Instance) recordAnswer(addresses []string, err error, askedAt time.Duration) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	hasChanged := in.list.Record(addresses, err, askedAt, in.times.Settle)
+	now := in.now()
+	hasChanged := in.state.RecordAnswer(now, addresses, err, askedAt)
 	if hasChanged {
-		in.revision++
 		in.signalLocked()
 	}
-	if !in.list.Has(in.address) {
-		in.absentAt = in.Uptime()
+	if IsFounderUnlisted(in.state) {
+		in.Log.Warn("the list no longer names this instance: giving up the new cluster", "address", in.state.Address())
+		in.state.StopFounding()
+		in.applyStateLocked()
 	}
-	if err == nil {
-		in.updateListingLocked()
+	for _, address := range ForgettableAddresses(in.state, now) {
+		in.state.List.Forget(address)
 	}
-	if in.isStartingClusterLocked() && in.list.HasDropped(in.address) { // other instances may bootstrap a cluster without this one
-		in.Log.Warn("the list no longer names this instance: giving up the new cluster", "address", in.address)
-		in.stopFoundingLocked()
-	}
-	in.forgetDelistedLocked()
-	in.promises.DropExpired(in.list)
-	in.formerPromises.DropExpired(in.list)
-	in.rivalHosts.DropExpired(in.list)
 }
 
 // discover calls Discover once. The call runs in a goroutine that Close does not wait for, since it is the program's
@@ -107,7 +101,7 @@ func (in *Instance) discover(timeout *raft.Timeout) ([]string, error) {
 		return nil, fmt.Errorf("discovery has failed: %w", err)
 	}
 	in.mu.Lock()
-	in.list.RecordRooted(answer)
+	in.state.List.RecordRooted(answer)
 	in.mu.Unlock()
 	return list.Normalize(answer)
 }
@@ -116,25 +110,25 @@ func (in *Instance) discover(timeout *raft.Timeout) ([]string, error) {
 func (in *Instance) latestAnswer(answer []string, askedAt time.Duration) []string {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.list.NoteOwn(answer, askedAt, in.times.Notice)
+	in.state.List.NoteOwn(answer, askedAt, in.times.Notice)
 	if in.hasLeaderLocked() {
 		return answer
 	}
 	direct, relayed := in.sharedAnswersLocked()
-	return in.list.ChooseLatest(answer, direct, relayed, in.sightings.Addresses())
+	return in.state.List.ChooseLatest(answer, direct, relayed, in.state.Sightings.Addresses())
 }
 
 // sharedAnswersLocked returns the answers that this instance and those in contact with it share, and those that they relay.
 func (in *Instance) sharedAnswersLocked() (direct, relayed []*report.SharedAnswer) {
 	// Whoever shares an answer may have to found by it. With Join, its list need not even be right.
-	canFound := !in.cfg.Engine.Join && in.Uptime() >= in.hostAfter
-	isLongOutage := in.Uptime()-in.following.quorumAt >= timing.MaxAnswerAge
+	canFound := !in.cfg.Engine.Join && in.Uptime() >= in.state.HostAfter
+	isLongOutage := in.Uptime()-in.state.QuorumAt() >= timing.MaxAnswerAge
 	if canFound && isLongOutage {
-		if own := in.list.Share(in.address); own != nil {
+		if own := in.state.List.Share(in.state.Address()); own != nil {
 			direct = append(direct, own)
 		}
 	}
-	for _, address := range list.Without(slices.Sorted(maps.Keys(in.contacts)), []string{in.address}) {
+	for _, address := range list.Without(slices.Sorted(maps.Keys(in.contacts)), []string{in.state.Address()}) {
 		r := in.reportFromLocked(address)
 		if r == nil || r.Answer == nil {
 			continue
@@ -155,7 +149,7 @@ func (in *Instance) sharedAnswersLocked() (direct, relayed []*report.SharedAnswe
 func (in *Instance) askForLaterAnswer() {
 	const maxAsked = 8 // keeps the traffic linear when many instances start at once
 	in.mu.Lock()
-	isDue := in.address == "" && in.list.Err == nil && in.list.AskedAt < timing.MaxAnswerAge
+	isDue := in.state.Address() == "" && in.state.List.Err == nil && in.state.List.AskedAt < timing.MaxAnswerAge
 	in.mu.Unlock()
 	if !isDue {
 		return
@@ -166,8 +160,8 @@ func (in *Instance) askForLaterAnswer() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.startExchangeLocked(in.searchLocked())
-	if in.findReportLocked(func(r *report.Report) bool { return r.Quiet >= in.times.Settle }) != nil {
-		for _, address := range in.list.Addresses[:min(maxAsked, len(in.list.Addresses))] { // the founder is among the first
+	if in.state.FindReport(in.now(), func(r *report.Report) bool { return r.Quiet >= in.times.Settle }) != nil {
+		for _, address := range in.state.List.Addresses[:min(maxAsked, len(in.state.List.Addresses))] { // the founder is among the first
 			in.startExchangeLocked(address)
 		}
 	}

@@ -52,8 +52,7 @@ func TestIsolatedVoter(t *testing.T) {
 			synctest.Wait()
 			in.mu.Lock()
 			defer in.mu.Unlock()
-			in.following.leader = addr(1)
-			in.following.ran = true
+			in.learnLocked(in.now(), leaderReport(in.state.Cluster(), 1), true /* listsUs */)
 		}
 		lead()
 		in.answer(2)

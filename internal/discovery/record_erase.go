@@ -29,7 +29,7 @@ func (in *Instance) eraseRecord() error {
 	// A list that is later than the record names every witness, and they accept too.
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	listAge := in.Uptime() - in.list.AskedAt
+	listAge := in.Uptime() - in.state.List.AskedAt
 	mayHaveWitness := w.replica != nil && in.LeaseClock()-w.replica.LeaseClock-listAge < timing.WitnessesListed
 	if mayHaveWitness || in.cfg.Engine.StaysListed || w.hasFormerListing {
 		return fmt.Errorf("its former replica could still be resumed, so repair its directory or replace the instance: %w", err)
@@ -40,7 +40,7 @@ func (in *Instance) eraseRecord() error {
 // eraseOrphanRecords erases the records in the temporary directories that this process has not taken over.
 func (in *Instance) eraseOrphanRecords() error {
 	in.mu.Lock()
-	address := in.address
+	address := in.state.Address()
 	in.mu.Unlock()
 	if err := in.dir.EraseOrphanRecords(in.owner(address), in.cfg.Engine.NetNamespace); err != nil && in.cfg.Engine.StaysListed {
 		return err

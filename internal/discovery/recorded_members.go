@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
 )
 
 // A restarted process must know the members that the former process knew. Otherwise a cached list that lacks them lets it
@@ -15,21 +16,21 @@ import (
 
 // knownMembersLocked returns the members and promises to record, or nil if there are none.
 func (in *Instance) knownMembersLocked() *dir.KnownMembers {
-	promises := maps.Clone(in.promises)
-	for address, at := range in.formerPromises {
+	promises := maps.Clone(in.state.Promises)
+	for address, at := range in.state.FormerPromises {
 		promises.Add(address, at)
 	}
-	promises.DropExpired(in.list)
-	if len(in.sightings) == 0 && len(promises) == 0 {
+	promises.DropExpired(in.state.List)
+	if len(in.state.Sightings) == 0 && len(promises) == 0 {
 		return nil
 	}
 	known := &dir.KnownMembers{Promises: make(map[string]time.Duration)}
 	for address, at := range promises {
 		known.Promises[address] = in.Uptime() - at
 	}
-	for _, m := range in.sightings.Members() {
+	for _, m := range in.state.Sightings.Members() {
 		startedAt := m.Since
-		if restartedAt, ok := in.promises[m.Address]; ok {
+		if restartedAt, ok := in.state.Promises[m.Address]; ok {
 			startedAt = max(startedAt, restartedAt)
 		}
 		c := *m.Cluster
@@ -63,18 +64,18 @@ func (in *Instance) loadKnownMembers(address string) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for promisedTo, age := range known.Promises {
-		in.formerPromises.Add(promisedTo, recordedAt-age)
+		in.state.FormerPromises.Add(promisedTo, recordedAt-age)
 	}
 	for _, m := range known.Members {
-		in.sightings.AddRecorded(list.Member{Cluster: &m.Cluster, ID: m.ID, Address: m.Address, Since: recordedAt - m.Age, MayFound: m.MayFound})
+		in.state.Sightings.AddRecorded(list.Member{Cluster: &m.Cluster, ID: m.ID, Address: m.Address, Since: recordedAt - m.Age, MayFound: m.MayFound})
 	}
 }
 
-// possibleFoundersLocked returns the members that may have bootstrapped a cluster during a restart. With Join, those from
+// possibleFounders returns the members that may have bootstrapped a cluster during a restart. With Join, those from
 // the record count only if they are known to lack Join, since an instance that misses its resumption needs an operator.
-func (in *Instance) possibleFoundersLocked() list.Sightings {
-	if !in.cfg.Engine.Join {
-		return in.sightings
+func possibleFounders(s *state.State) list.Sightings {
+	if !s.Join {
+		return s.Sightings
 	}
-	return in.sightings.LikelyFounders()
+	return s.Sightings.LikelyFounders()
 }

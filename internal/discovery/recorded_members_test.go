@@ -75,7 +75,7 @@ func TestResumptionBesideAnUnlistedMember(t *testing.T) {
 			a.start().follow(a.leader)
 			a.invite(1, a.leader)
 			a.record().restart(time.Second)
-			a.cfg.Engine.Join = tt.join
+			a.state.Join = tt.join
 			require.Equal(t, tt.memberHasJoin, a.resumes(1))
 		})
 	}

@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
@@ -53,7 +54,7 @@ func (in *Instance) loadRecord(address string) {
 		wasShutDown := in.formerRecord != nil && in.formerRecord.Age == 0
 		in.logNotResuming(refusal, wasShutDown)
 	case e.StaysListed && e.NetNamespace == 0:
-		in.Log.Warn(unknownNamespace)
+		in.Log.Warn(UnknownNamespace)
 	}
 	if r == nil {
 		return
@@ -67,7 +68,10 @@ func (in *Instance) loadRecord(address string) {
 	in.formerAge = r.Age
 	in.formerKeys = r.Keys
 	w.replica = r.Replica
-	in.inheritListingLocked(r.Listing)
+	hasNewNamespace := in.state.InheritListing(r.Listing)
+	if hasNewNamespace {
+		in.Log.Warn("Options.StaysListed does not apply to this restart: the process has a new network namespace, so its address may have left the list")
+	}
 	if r.Age != 0 {
 		in.crashes = r.Crashes + 1
 	}
@@ -76,7 +80,7 @@ func (in *Instance) loadRecord(address string) {
 	}
 	w.isResuming = true
 	w.hasFormerListing = r.Listing != nil
-	in.resuming = &resumption{ReplicaRecord: r.Replica}
+	in.state.BeginResuming(r.Replica)
 	if r.Replica.Attempts > maxResumeAttempts {
 		in.giveUpResumingLocked("it may crash the process: the last processes have each ended soon after they opened it")
 	}
@@ -103,16 +107,22 @@ func (in *Instance) writeRecord() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	in.mu.Lock()
-	r := dir.Record{Owner: in.owner(in.address), Age: in.ageLocked(), Keys: in.keysLocked(), Replica: in.replicaRecordLocked(), Known: in.knownMembersLocked()}
-	r.Crashes = in.recentCrashesLocked()
-	if in.leaving { // the next process may be a new version
+	r := dir.Record{
+		Owner:   in.owner(in.state.Address()),
+		Age:     in.ageLocked(),
+		Crashes: in.recentCrashesLocked(),
+		Keys:    in.keysLocked(),
+		Replica: in.replicaRecordLocked(),
+		Known:   in.knownMembersLocked(),
+	}
+	if in.state.Leaving { // the next process may be a new version
 		r.Age = 0
 	}
 	h := in.hosted
 	hasYetToWork := h != nil && (h.reopening != nil || h.attempts > 0)
-	isResuming := r.Replica != nil && (in.resuming != nil || hasYetToWork)
-	if !in.leaving || isResuming { // Shutdown mostly means that the pod is deleted
-		r.Listing = in.listing
+	isResuming := r.Replica != nil && (in.state.Phase() == state.Resuming || hasYetToWork)
+	if !in.state.Leaving || isResuming { // Shutdown mostly means that the pod is deleted
+		r.Listing = in.state.Listing
 	}
 	in.mu.Unlock()
 	if r.Owner.Boot == "" || r.Owner.Address == "" || in.Ctx.Err() != nil { // Close stops the replica as a crash would
@@ -144,30 +154,35 @@ func (in *Instance) keysLocked() []string {
 	return c.Keys()
 }
 
-// replicaRecordLocked describes the replica that a later process may resume, or returns nil.
-func (in *Instance) replicaRecordLocked() *dir.ReplicaRecord {
-	if in.resuming != nil { // its time must stay, since a founding may have taken place since
-		return in.resuming.ReplicaRecord
+// ReplicaToRecord describes the replica that a later process may resume, or returns nil. For a running replica, the
+// caller adds the versions of its files.
+func ReplicaToRecord(s *state.State, now state.Time) *dir.ReplicaRecord {
+	if s.Phase() == state.Resuming { // its time must stay, since a founding may have taken place since
+		return s.Resumption().ReplicaRecord
 	}
-	h := in.hosted
-	f := &in.following
-	replicaRuns := h != nil && h.ctx.Err() == nil
-	if !replicaRuns || !f.ran || !in.MayServe() {
+	if !s.RunsReplica() || !s.IsEstablished() || !s.Pause.MayServe(now) {
 		return nil
 	}
-	r := &dir.ReplicaRecord{
-		ID: h.id, Cluster: f.cluster, Manifest: h.manifest, List: in.list.Digest,
-		LeaseClock: in.LeaseClock(), Clock: in.Clock.Now().UnixMilli(),
+	return &dir.ReplicaRecord{ID: s.Replica().ID, Cluster: s.Cluster(), List: s.List.Digest, LeaseClock: now.Lease, Clock: now.Wall.UnixMilli()}
+}
+
+// replicaRecordLocked describes the replica that a later process may resume, or returns nil.
+func (in *Instance) replicaRecordLocked() *dir.ReplicaRecord {
+	r := ReplicaToRecord(in.state, in.now())
+	if r == nil || in.state.Phase() == state.Resuming {
+		return r
 	}
-	ranFor := in.Uptime() - f.since
-	lacksOnlyQuorum := len(h.state.Voters) > 0 && !h.state.Quorum && ranFor > in.times.Unreachable // it has loaded its snapshot
+	h := in.hosted
+	r.Manifest = h.manifest
+	ranFor := in.Uptime() - in.state.FollowedSince()
+	lacksOnlyQuorum := len(h.State.Voters) > 0 && !h.State.Quorum && ranFor > in.times.Unreachable // it has loaded its snapshot
 	switch {
 	case h.reopening != nil:
 		r.Manifest = h.reopening.Manifest
 		r.Opening = h.reopening.FlagVersion()
 	case h.manifest == "":
 		return nil
-	case h.state.Ready || lacksOnlyQuorum || ranFor > in.times.Stuck:
+	case h.State.Ready || lacksOnlyQuorum || ranFor > in.times.Stuck:
 		h.attempts = 0
 	}
 	if h.attempts > 0 {

@@ -233,7 +233,7 @@ func TestRulesOfAWitness(t *testing.T) {
 	for name, miss := range map[string]func(w *testInstance){
 		"it was unlisted":        func(w *testInstance) { w.answer(4); w.answer(1, 2) },
 		"it was paused":          func(w *testInstance) { w.checkPause() },
-		"it has just been woken": func(w *testInstance) { w.pause.servesUntil.Store(0) },
+		"it has just been woken": func(w *testInstance) { w.serveUntil(0) },
 	} {
 		runInBubble(t, name, func(t *testing.T, f *fixture) {
 			a := newRestartable(f).restart(time.Minute)
@@ -251,7 +251,7 @@ func TestRulesOfAWitness(t *testing.T) {
 		a := newRestartable(f).restart(time.Minute)
 		a.answer(1, 3)
 		for _, isResuming := range []bool{true, false} { // it then joins anew
-			a.observe(&report.Message{Report: a.leader, ListsYou: true, Promise: &report.Promise{Instance: a.id, Following: time.Second}})
+			a.observe(&report.Message{Report: a.leader, ListsYou: true, Promise: &report.Promise{Instance: a.state.ID, Following: time.Second}})
 			time.Sleep(a.times.Settle)
 			require.Equal(t, isResuming, a.report().Resuming)
 			require.Empty(t, a.opened)
@@ -289,7 +289,7 @@ func TestRulesOfAShortGap(t *testing.T) {
 	})
 	runInBubble(t, "nobody has a backup to restore", func(t *testing.T, f *fixture) {
 		a, b := newRestartable(f).restart(0), f.open(4)
-		b.cfg.Engine.Restore = "backup"
+		b.state.HasBackup = true
 		b.answer(1, 4)
 		require.False(t, a.resumes(1, 4))
 	})

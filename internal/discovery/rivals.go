@@ -6,6 +6,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
@@ -25,7 +26,8 @@ func countMembers(c *report.Cluster, match func(address string) bool) (matching,
 	return matching, len(c.Members)
 }
 
-func mostMembers(c *report.Cluster, match func(address string) bool) bool {
+// MostMembers reports whether over half of the members of c match. c may be nil.
+func MostMembers(c *report.Cluster, match func(address string) bool) bool {
 	matching, all := countMembers(c, match)
 	return 2*matching > all
 }
@@ -39,9 +41,9 @@ func isListed(r *report.Report, l *list.List) bool {
 	return namesMost && (named == all || hasSameList)
 }
 
-// mayFollow reports whether the cluster in r is of the deployment that l describes. A single address proves nothing
+// MayFollow reports whether the cluster in r is of the deployment that l describes. A single address proves nothing
 // while a cache may explain that the lists differ.
-func mayFollow(r *report.Report, l *list.List, listsUs bool) bool {
+func MayFollow(r *report.Report, l *list.List, listsUs bool) bool {
 	listEachOther := listsUs && l.Has(r.Address)
 	if !listEachOther || !isListed(r, l) {
 		return false
@@ -52,149 +54,174 @@ func mayFollow(r *report.Report, l *list.List, listsUs bool) bool {
 	return hasSameList || hasSeveralMembers || cachesHaveExpired
 }
 
-// mayMergeLocked reports whether the cluster in r and this instance's list each other.
-func (in *Instance) mayMergeLocked(r *report.Report) bool {
-	c := in.contacts[r.Address]
-	listEachOther := c.listsUs && c.listsOurCluster && isListed(r, in.list)
-	if len(in.following.cluster.Members) == 1 {
-		return listEachOther && mayFollow(r, in.list, c.listsUs)
+// mayMerge reports whether the cluster in r and this instance's list each other.
+func mayMerge(s *state.State, r *report.Report) bool {
+	sender := s.Peers[r.Address]
+	listEachOther := sender.ListsUs && sender.ListsOurCluster && isListed(r, s.List)
+	if len(s.Cluster().Members) == 1 {
+		return listEachOther && MayFollow(r, s.List, sender.ListsUs)
 	}
 	return listEachOther
 }
 
-// mayBelongLocked reports whether the sender of r, its latest report, may be of this deployment.
-func (in *Instance) mayBelongLocked(r *report.Report) bool {
-	l := in.list
+// mayBelong reports whether the sender of r, its latest report, may be of this deployment.
+func mayBelong(s *state.State, now state.Time, r *report.Report) bool {
+	l := s.List
 	namedAt, wasNamed := l.NamedAt(r.Address)
 	wasNamedLately := wasNamed && l.AskedAt-namedAt <= timing.ListMemory
 	switch {
-	case in.contacts[r.Address].listsUs, in.sightings.Knows(r.Cluster), wasNamedLately:
+	case s.Peers[r.Address].ListsUs, s.Sightings.Knows(r.Cluster), wasNamedLately:
 		return true
-	case !wasNamed || !mostMembers(r.Cluster, l.WasNamed):
+	case !wasNamed || !MostMembers(r.Cluster, l.WasNamed):
 		return false
 	}
 	// The addresses may have passed to another deployment. Then the process is newer than the answers that named it,
 	// and has a list of its own, which lacks this instance for longer than a cache would.
-	startedAt := in.Uptime() - in.uptimeOfLocked(r)
-	wasListed := namedAt-startedAt >= timing.MaxAnswerAge && !in.sightings.HasOlder(r.Address, startedAt) // a dead member may stay listed
+	startedAt := now.Uptime - s.Peers[r.Address].Uptime(now)
+	wasListed := namedAt-startedAt >= timing.MaxAnswerAge && !s.Sightings.HasOlder(r.Address, startedAt) // a dead member may stay listed
 	return wasListed || r.Unlisted || !l.Settled(timing.MaxAnswerAge+timing.ListMemory)
 }
 
-// findReportLocked returns the current report of another instance that matches, or nil. Of several it returns the one
-// from the lowest address, so that messages are stable.
-func (in *Instance) findReportLocked(match func(*report.Report) bool) (found *report.Report) {
-	for address := range in.contacts {
-		hasFoundLower := found != nil && address > found.Address
-		if address == in.address || hasFoundLower {
-			continue
-		}
-		if r := in.reportFromLocked(address); r != nil && match(r) {
-			found = r
-		}
-	}
-	return found
-}
-
-// showsRivalLocked reports whether the sender of r is in contact with a running cluster other than this instance's.
-func (in *Instance) showsRivalLocked(r *report.Report) bool {
-	heardQuorumLately := r.Cluster != nil && r.Cluster.Version > 0 && r.Quiet < in.times.Settle
+// ShowsRival reports whether the sender of r is in contact with a running cluster other than this instance's.
+func ShowsRival(s *state.State, r *report.Report) bool {
+	heardQuorumLately := r.Cluster != nil && r.Cluster.Version > 0 && r.Quiet < s.Times.Settle
 	inContact := r.Running() || heardQuorumLately
-	return inContact && !r.Follows(in.following.cluster)
+	return inContact && !r.Follows(s.Cluster())
 }
 
-// noteRivalHostLocked remembers the sender of r if it runs a replica of a rival. The sender may fall silent, and a cached
-// answer from before its start would then hide it. So it counts as if it had got a promise at its start.
-func (in *Instance) noteRivalHostLocked(r *report.Report) {
-	switch {
-	case r.Follows(in.following.cluster): // the sightings have its replica
-		delete(in.rivalHosts, r.Address)
-	case r.Running() && in.mayBelongLocked(r):
-		in.rivalHosts.Add(r.Address, in.Uptime()-r.Uptime)
+// IsRivalHost reports whether the sender of r runs a replica of a rival. The sender may fall silent, and a cached answer
+// from before its start would then hide it. So the sender counts as if it had got a promise at its start.
+func IsRivalHost(s *state.State, now state.Time, r *report.Report) bool {
+	return !r.Follows(s.Cluster()) && r.Running() && mayBelong(s, now, r)
+}
+
+// noteRivalHostLocked remembers the sender of r while it runs a replica of a rival.
+func (in *Instance) noteRivalHostLocked(now state.Time, r *report.Report) {
+	switch s := in.state; {
+	case IsRivalHost(s, now, r):
+		s.RivalHosts.Add(r.Address, now.Uptime-r.Uptime)
+	case r.Follows(s.Cluster()): // the sightings have its replica
+		delete(s.RivalHosts, r.Address)
 	}
 }
 
-// rivalLocked returns an address at which a rival of this deployment runs while this instance's cluster has not run
+// rivalAddress returns an address at which a rival of this deployment runs while this instance's cluster has not run
 // yet, or "".
-func (in *Instance) rivalLocked() string {
-	if f := &in.following; f.cluster == nil || f.ran {
+func rivalAddress(s *state.State, now state.Time) string {
+	if s.Cluster() == nil || s.IsEstablished() {
 		return ""
 	}
 	showsRival := func(r *report.Report) bool {
-		isRecent := in.contacts[r.Address].heardAt > in.following.since // an earlier report may show the cluster that has ended since
-		return isRecent && in.showsRivalLocked(r) && in.mayBelongLocked(r)
+		isRecent := s.Peers[r.Address].HeardAt > s.FollowedSince() // an earlier report may show the cluster that has ended since
+		return isRecent && ShowsRival(s, r) && mayBelong(s, now, r)
 	}
-	if r := in.findReportLocked(showsRival); r != nil {
+	if r := s.FindReport(now, showsRival); r != nil {
 		return r.Address
 	}
 	return ""
 }
 
-// yieldLocked gives up this instance's cluster if r, the latest report of another instance, shows that it must not run.
-func (in *Instance) yieldLocked(r *report.Report) {
-	f := &in.following
+// A Yield is what an instance does about its own cluster after another instance's report.
+type Yield int
+
+const (
+	KeepCluster     Yield = iota
+	AbandonReplaced       // another cluster has replaced it
+	AbandonUnlisted       // the list names another running cluster in its place
+	StopFounding          // it has not run yet, and must not run beside a rival
+)
+
+// DecideYield tells whether r, the latest report of another instance, shows that this instance's cluster must not run.
+func DecideYield(s *state.State, now state.Time, r *report.Report) Yield {
+	own := s.Cluster()
 	switch {
-	case f.cluster == nil:
-	case r.Replaced == f.cluster.ID:
-		in.Log.Warn(replacedCluster, "address", r.Address, "instance", r.Name())
-		in.replaced = f.cluster.ID
-		in.abandonLocked()
-	case !f.ran:
-		followerSeesRival := r.Follows(f.cluster) && r.Rival != ""
-		hostsLaterCluster := r.HasQuorum() && r.Cluster.NewerThan(f.cluster) // its grace period may end at about the same time
-		isRival := (in.showsRivalLocked(r) || hostsLaterCluster) && in.mayBelongLocked(r)
-		if in.isStartingClusterLocked() && (followerSeesRival || isRival) {
-			in.Log.Warn("another cluster is running: giving up the new one", "address", r.Address, "instance", r.Name())
-			in.stopFoundingLocked()
+	case own == nil:
+	case r.Replaced == own.ID:
+		return AbandonReplaced
+	case isStartingCluster(s):
+		followerSeesRival := r.Follows(own) && r.Rival != ""
+		hostsLaterCluster := r.HasQuorum() && r.Cluster.NewerThan(own) // its grace period may end at about the same time
+		isRival := (ShowsRival(s, r) || hostsLaterCluster) && mayBelong(s, now, r)
+		if followerSeesRival || isRival {
+			return StopFounding
 		}
-	case in.showsRivalLocked(r) && isListed(r, in.list) && !mostMembers(f.cluster, in.mayBeListedLocked):
-		in.Log.Warn("the list names another cluster in place of this instance's: giving up its locks", "address", r.Address, "instance", r.Name())
-		in.abandonLocked()
+	case s.IsEstablished():
+		ownMayBeListed := MostMembers(own, func(address string) bool { return mayBeListed(s, address) })
+		if showsListedRival(s, r) && !ownMayBeListed {
+			return AbandonUnlisted
+		}
 	}
+	return KeepCluster
 }
 
-// mayBeListedLocked reports whether the list names the member at address, or may be a cached answer from before its start.
-func (in *Instance) mayBeListedLocked(address string) bool {
-	return in.list.Has(address) || !in.sightings.HasOlder(address, in.list.AskedAt-timing.MaxAnswerAge)
+// showsListedRival reports whether the sender of r is in contact with a rival whose members the list names.
+func showsListedRival(s *state.State, r *report.Report) bool {
+	return ShowsRival(s, r) && isListed(r, s.List)
+}
+
+// yieldLocked gives up this instance's cluster if r, the latest report of another instance, shows that it must not run.
+func (in *Instance) yieldLocked(now state.Time, r *report.Report) {
+	warn := func(message string) { in.Log.Warn(message, "address", r.Address, "instance", r.Name()) }
+	switch DecideYield(in.state, now, r) {
+	case KeepCluster:
+		return
+	case AbandonReplaced:
+		warn(replacedCluster)
+		in.state.NoteReplaced(now, in.state.Cluster())
+	case AbandonUnlisted:
+		warn("the list names another cluster in place of this instance's: giving up its locks")
+		in.state.Abandon(now)
+	case StopFounding:
+		warn("another cluster is running: giving up the new one")
+		in.state.StopFounding()
+	}
+	in.applyStateLocked()
+}
+
+// mayBeListed reports whether the list names the member at address, or may be a cached answer from before its start.
+func mayBeListed(s *state.State, address string) bool {
+	return s.List.Has(address) || !s.Sightings.HasOlder(address, s.List.AskedAt-timing.MaxAnswerAge)
 }
 
 // delistedLocked returns the addresses that have left the list and are due for an exchange. Those that fail are tried
 // less often, since most have ended.
 func (in *Instance) delistedLocked() []string {
-	return slices.DeleteFunc(in.list.Remembered(), func(address string) bool {
+	return slices.DeleteFunc(in.state.List.Remembered(), func(address string) bool {
 		c := in.contacts[address]
-		hasJustFailed := c != nil && c.err != nil && in.Uptime()-c.calledAt < in.times.Unit
-		return in.list.Has(address) || hasJustFailed
+		hasJustFailed := c != nil && c.Err != nil && in.Uptime()-c.calledAt < in.times.Unit
+		return in.state.List.Has(address) || hasJustFailed
 	})
 }
 
-// forgetDelistedLocked drops the addresses that have left the list, unless a cluster may still run there.
-func (in *Instance) forgetDelistedLocked() {
-	isRunning := in.hasLeaderLocked() && in.following.ran
+// ForgettableAddresses returns the addresses that have left the list, unless a cluster may still run there.
+func ForgettableAddresses(s *state.State, now state.Time) (addresses []string) {
+	isRunning := s.HasLeader(now) && s.IsEstablished()
 	memory := timing.OutageMemory
 	if isRunning {
 		memory = timing.ListMemory
 	}
-	for _, address := range in.list.Remembered() {
-		namedAt, _ := in.list.NamedAt(address)
-		wasNamedLately := in.list.AskedAt-namedAt <= memory
-		if wasNamedLately || slices.Contains(in.sightings.Addresses(), address) {
+	for _, address := range s.List.Remembered() {
+		namedAt, _ := s.List.NamedAt(address)
+		wasNamedLately := s.List.AskedAt-namedAt <= memory
+		if wasNamedLately || slices.Contains(s.Sightings.Addresses(), address) {
 			continue
 		}
-		c := in.contacts[address]
-		hasReportedLately := c != nil && c.report != nil && in.Uptime()-c.heardAt <= memory
+		p := s.Peers[address]
+		hasReportedLately := p != nil && p.Report != nil && now.Uptime-p.HeardAt <= memory
 		if isRunning || !hasReportedLately {
-			in.list.Forget(address)
+			addresses = append(addresses, address)
 		}
 	}
+	return addresses
 }
 
 // rivalWarningLocked says that a running cluster has met a rival, or returns "".
 func (in *Instance) rivalWarningLocked() string {
-	if !in.following.ran || !in.hasLeaderLocked() {
+	if !in.state.IsEstablished() || !in.hasLeaderLocked() {
 		return ""
 	}
-	r := in.findReportLocked(func(r *report.Report) bool {
-		return in.showsRivalLocked(r) && (in.list.Has(r.Address) || in.contacts[r.Address].listsUs)
+	r := in.state.FindReport(in.now(), func(r *report.Report) bool {
+		return ShowsRival(in.state, r) && (in.state.List.Has(r.Address) || in.contacts[r.Address].ListsUs)
 	})
 	if r == nil {
 		return ""

@@ -23,6 +23,6 @@ func TestMayFollow(t *testing.T) {
 	} {
 		r, theirs := leaderReport(clusterOf(1, 1, c.voters...), c.voters[0]), listOf(time.Second, c.theirs...)
 		r.List = theirs.Digest
-		require.Equal(t, c.want, mayFollow(r, listOf(time.Second, c.ours...), theirs.Has(addr(9))), name)
+		require.Equal(t, c.want, MayFollow(r, listOf(time.Second, c.ours...), theirs.Has(addr(9))), name)
 	}
 }

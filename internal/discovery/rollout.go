@@ -156,8 +156,8 @@ func (in *Instance) rolloutLoop() {
 	for isActive := true; isActive && in.Sleep(in.times.Unit); {
 		in.mu.Lock()
 		isActive = in.rollout.isActive()
-		if isActive && !in.hasLeaderLocked() && in.listProblemLocked() == "" {
-			for _, address := range in.rollout.nextTargets(in.address, in.Uptime()) {
+		if isActive && !in.hasLeaderLocked() && in.state.ListProblem() == "" {
+			for _, address := range in.rollout.nextTargets(in.state.Address(), in.Uptime()) {
 				in.startExchangeLocked(address)
 			}
 		}
@@ -168,11 +168,11 @@ func (in *Instance) rolloutLoop() {
 
 // checkRolloutLocked updates rollout.stalled. It returns the silent addresses if the probe should pass.
 func (in *Instance) checkRolloutLocked() (silent []string) {
-	now := in.Uptime()
-	mayHaveQuorum := in.following.cluster != nil && in.following.quiet(now) < in.times.RolloutWait
-	hasOwnProblem := in.leaving || in.hostErr != nil || in.listProblemLocked() != ""
+	now := in.now()
+	mayHaveQuorum := in.state.Cluster() != nil && in.state.Quiet(now) < in.times.RolloutWait
+	hasOwnProblem := in.state.Leaving || in.state.HostErr != nil || in.state.ListProblem() != ""
 	if !mayHaveQuorum && !hasOwnProblem {
-		silent = in.rollout.silentAddresses(in.address, now)
+		silent = in.rollout.silentAddresses(in.state.Address(), now.Uptime)
 	}
 	in.rollout.stalled = len(silent) > 0
 	return silent

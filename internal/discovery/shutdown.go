@@ -56,14 +56,13 @@ func (in *Instance) Hurry() {
 func (in *Instance) handOverVote(ctx context.Context) error {
 	in.mu.Lock()
 	h := in.hosted
-	in.leaving = true
+	in.state.Leaving = true
 	in.signalLocked()
 	in.mu.Unlock()
 	for start := in.Uptime(); h != nil; {
 		in.mu.Lock()
-		f := &in.following
 		drainErr := h.drainErr
-		isPointless := h.isLast || !f.ran || in.Uptime()-f.quorumAt > in.silenceLimit()
+		isPointless := h.isLast || !in.state.IsEstablished() || in.Uptime()-in.state.QuorumAt() > in.silenceLimit()
 		in.mu.Unlock()
 		switch {
 		case proc.IsClosed(h.done), h.ctx.Err() != nil:

@@ -20,14 +20,14 @@ type wrongResponse struct{ error }
 // silentAddressesLocked returns the listed addresses at which the latest exchange has failed. Only the founder calls
 // every address, so a missing report alone shows nothing.
 func (in *Instance) silentAddressesLocked() []string {
-	return slices.DeleteFunc(slices.Clone(in.list.Addresses), func(address string) bool {
-		return address == in.address || in.exchangeErrorLocked(address) == nil
+	return slices.DeleteFunc(slices.Clone(in.state.List.Addresses), func(address string) bool {
+		return address == in.state.Address() || in.exchangeErrorLocked(address) == nil
 	})
 }
 
 func (in *Instance) exchangeErrorLocked(address string) error {
 	if c := in.contacts[address]; c != nil {
-		return c.err
+		return c.Err
 	}
 	return nil
 }

@@ -17,8 +17,8 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 	in := l.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	s := plan.Situation{Self: l.hosted.id}
-	if !in.following.cluster.Is(l.hosted.cluster) {
+	s := plan.Situation{Self: l.hosted.ID}
+	if !in.state.Cluster().Is(l.hosted.Cluster) {
 		return s, false
 	}
 	l.addMembersLocked(&s, memberships, health)
@@ -27,7 +27,7 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 	if !s.IsUnsettled() {
 		l.settledAt = in.Uptime()
 	}
-	s.RecentVoters = in.following.recentVoters(in.Uptime())
+	s.RecentVoters = in.state.RecentVoters(in.now())
 	s.Overdue = in.Uptime()-l.settledAt > in.times.Patience
 	return s, true
 }
@@ -36,7 +36,7 @@ func (l *leadership) situation(memberships []raft.Membership, health []locktype.
 func (l *leadership) addMembersLocked(s *plan.Situation, memberships []raft.Membership, health []locktype.ReplicaHealth) {
 	in := l.in
 	now := in.Uptime()
-	members := in.following.cluster.Members
+	members := in.state.Cluster().Members
 	leavingSince := make(map[uint64]time.Duration)
 	promotedAt := make(map[uint64]time.Duration)
 	for _, m := range members {
@@ -73,11 +73,11 @@ func (l *leadership) addMembersLocked(s *plan.Situation, memberships []raft.Memb
 // addCandidatesLocked describes in s the instances that could host a replica, and whether there may be more in a moment.
 func (l *leadership) addCandidatesLocked(s *plan.Situation) {
 	in := l.in
-	c := in.following.cluster
+	c := in.state.Cluster()
 	own := in.reportLocked()
-	isFollowable := mayFollow(own, in.list, true /* listsUs */) // by an instance with the same list
+	isFollowable := MayFollow(own, in.state.List, true /* listsUs */) // by an instance with the same list
 	listsDiffer := false
-	for _, address := range in.list.Addresses {
+	for _, address := range in.state.List.Addresses {
 		isMember := slices.ContainsFunc(c.Members, func(m report.Member) bool { return m.Address == address })
 		if isMember {
 			continue
@@ -85,12 +85,12 @@ func (l *leadership) addCandidatesLocked(s *plan.Situation) {
 		contact := in.contacts[address]
 		r := in.reportFromLocked(address)
 		if r == nil {
-			if contact == nil || contact.err == nil {
+			if contact == nil || contact.Err == nil {
 				s.Unasked = true
 			}
 			continue
 		}
-		canHost := r.Available && r.Level >= in.observed.Level() && r.Groups == in.cfg.Engine.Groups
+		canHost := r.Available && r.Level >= in.state.Observed.Level() && r.Groups == in.cfg.Engine.Groups
 		wouldFollow := r.Cluster == nil && r.List == own.List && isFollowable
 		needsSameList := r.Available && r.Cluster == nil && r.List != own.List // it adopts a single member only from the same list
 		stopsRemovedReplica := r.Follows(c) && r.Replica != nil && !r.Leaving
@@ -101,25 +101,25 @@ func (l *leadership) addCandidatesLocked(s *plan.Situation) {
 			listsDiffer = true
 		case stopsRemovedReplica && contact != nil:
 			// A new leader may never have heard that the replica ran.
-			stoppingFor := in.Uptime() - max(contact.runningAt, l.since)
+			stoppingFor := in.Uptime() - max(contact.RunningAt, l.since)
 			if stoppingFor < 2*in.silenceLimit() { // a stalled disk can keep it from stopping
 				s.Unasked = true
 			}
 		}
 	}
 	// New instances report only to the leader, so a follower does not notice that its list is behind.
-	wasReadAsFollower := in.list.AskedAt < l.since
-	mayBeBehind := in.list.MayBeBehind || wasReadAsFollower || listsDiffer || l.hasUnlistedCandidateLocked()
-	s.StaleList = in.list.Err == nil && mayBeBehind
+	wasReadAsFollower := in.state.List.AskedAt < l.since
+	mayBeBehind := in.state.List.MayBeBehind || wasReadAsFollower || listsDiffer || l.hasUnlistedCandidateLocked()
+	s.StaleList = in.state.List.Err == nil && mayBeBehind
 }
 
 // hasUnlistedCandidateLocked reports whether an available instance lists this one, but no answer has named it yet. Behind
 // a cache, even an answer that was requested after its report can lack it.
 func (l *leadership) hasUnlistedCandidateLocked() bool {
 	in := l.in
-	return in.findReportLocked(func(r *report.Report) bool {
-		isUnlisted := in.contacts[r.Address].listsUs && !in.list.WasNamed(r.Address)
-		return isUnlisted && r.Available && !r.FollowsOtherThan(in.following.cluster)
+	return in.state.FindReport(in.now(), func(r *report.Report) bool {
+		isUnlisted := in.contacts[r.Address].ListsUs && !in.state.List.WasNamed(r.Address)
+		return isUnlisted && r.Available && !r.FollowsOtherThan(in.state.Cluster())
 	}) != nil
 }
 
@@ -128,9 +128,9 @@ func (l *leadership) describeInstanceLocked(address string) plan.InstanceInfo {
 	in := l.in
 	info := plan.InstanceInfo{Address: address}
 	r := in.reportFromLocked(address)
-	if c := in.contacts[address]; c != nil && c.report != nil {
-		r = c.report
-		info.ReportAge = in.Uptime() - c.heardAt
+	if c := in.contacts[address]; c != nil && c.Report != nil {
+		r = c.Report
+		info.ReportAge = in.Uptime() - c.HeardAt
 	}
 	if r != nil {
 		info.Zone = r.Zone
@@ -151,7 +151,7 @@ func (l *leadership) describeLocked(m report.Member, health []locktype.ReplicaHe
 	info.Voting = m.Voting
 	info.CaughtUp = m.Voting
 	r := in.reportFromLocked(m.Address)
-	isHosted := r != nil && r.Hosts(in.following.cluster, m.ID)
+	isHosted := r != nil && r.Hosts(in.state.Cluster(), m.ID)
 	hasLost := r != nil && !isHosted && !r.Resuming
 	if isHosted {
 		info.Leaving = r.Leaving
@@ -162,14 +162,14 @@ func (l *leadership) describeLocked(m report.Member, health []locktype.ReplicaHe
 	}
 	silence := in.Uptime() - l.since
 	switch i := slices.IndexFunc(health, func(h locktype.ReplicaHealth) bool { return h.ID == m.ID }); {
-	case m.ID == l.hosted.id:
+	case m.ID == l.hosted.ID:
 		return info
 	case i < 0: // a non-voter
-		if c := in.contacts[m.Address]; c != nil && c.heardAt >= l.since { // an earlier report may predate the invitation
-			silence = in.Uptime() - c.heardAt
+		if c := in.contacts[m.Address]; c != nil && c.HeardAt >= l.since { // an earlier report may predate the invitation
+			silence = in.Uptime() - c.HeardAt
 			info.Ended = hasLost
 			if isHosted && r.Replica.Ready { // its instance may answer while its disk is stalled
-				silence = in.Uptime() - max(c.runningAt, l.since)
+				silence = in.Uptime() - max(c.RunningAt, l.since)
 			}
 		}
 	default:
@@ -177,7 +177,7 @@ func (l *leadership) describeLocked(m report.Member, health []locktype.ReplicaHe
 			silence = min(silence, in.Clock.Since(last))
 		}
 		info.Suspect = silence >= in.ElectionTimeout || !isHosted
-		hasLeftList := r == nil && !in.list.Has(m.Address)
+		hasLeftList := r == nil && !in.state.List.Has(m.Address)
 		info.Ended = silence >= in.ElectionTimeout && (hasLost || hasLeftList)
 	}
 	info.Silent = silence >= in.silenceLimit()

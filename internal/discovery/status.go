@@ -28,7 +28,7 @@ func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) hea
 	defer in.mu.Unlock()
 	seen := in.observationLocked()
 	var groups []locktype.GroupStatus
-	s.Voters = in.following.cluster.Voters()
+	s.Voters = in.state.Cluster().Voters()
 	s.Unreachable = make(map[uint64]error)
 	if c := in.cfg.Engine.Certificates; c != nil {
 		s.CertificateStart, s.Certificate = c.Validity()
@@ -36,7 +36,7 @@ func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) hea
 	hostsVoter := own.Err == nil && own.Voters[own.ReplicaID] != ""
 	hostsReplica := hostsVoter || (own.Err == nil && caughtUp) // a replica that is still joining would report an empty state
 	// Only a voter's health counts. An instance locks through the voters, whatever the state of its non-voting replica.
-	if led := in.observed.Summary; hostsVoter {
+	if led := in.state.Observed.Summary; hostsVoter {
 		s.Client = false
 		seen.Own = &ownHealth
 	} else if led != nil {
@@ -62,11 +62,11 @@ func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) hea
 			g.Leader = s.Groups[i].Leader
 			g.Term = s.Groups[i].Term
 		}
-		g.Grants = in.observed.Grants[i]
-		g.Queued = in.observed.Queued[i]
+		g.Grants = in.state.Observed.Grants[i]
+		g.Queued = in.state.Observed.Queued[i]
 		s.Groups[i] = g
 	}
-	for _, warning := range []string{in.listWarningLocked(), in.rivalWarningLocked(), in.clocks.warning(in.address), in.tlsWarningLocked()} {
+	for _, warning := range []string{in.listWarningLocked(), in.rivalWarningLocked(), in.clocks.warning(in.state.Address()), in.tlsWarningLocked()} {
 		if warning != "" {
 			s.Warnings = append(s.Warnings, warning)
 		}
@@ -74,15 +74,15 @@ func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) hea
 	if in.isAloneLocked() {
 		s.Warnings = append(s.Warnings, aloneWarning)
 	}
-	if level := in.observed.Level(); level > in.MaxLevel {
+	if level := in.state.Observed.Level(); level > in.MaxLevel {
 		s.Warnings = append(s.Warnings, health.Message{
 			Problem: "this instance cannot host a replica",
 			Step:    "Upgrade it",
 			Details: fmt.Sprintf("its release supports feature level %d, and the cluster has %d", in.MaxLevel, level),
 		}.String())
 	}
-	if in.hostErr != nil {
-		s.Warnings = append(s.Warnings, health.DescribeHostFailure(in.hostErr))
+	if in.state.HostErr != nil {
+		s.Warnings = append(s.Warnings, health.DescribeHostFailure(in.state.HostErr))
 	}
 	client.Deployment = raft.WithDiscover
 	client.Instance = seen
@@ -106,50 +106,49 @@ func (in *Instance) reassessVotersLocked(h *locktype.Health) {
 	for i := range h.Replicas {
 		voter := &h.Replicas[i]
 		r := in.reportFromLocked(voter.Address)
-		voter.Reachable = r != nil && r.Hosts(in.following.cluster, voter.ID)
+		voter.Reachable = r != nil && r.Hosts(in.state.Cluster(), voter.ID)
 		voter.Err = nil
 		if voter.Reachable {
 			h.Reachable++
 		} else if c := in.contacts[voter.Address]; c != nil {
-			voter.Err = c.err
+			voter.Err = c.Err
 		}
 	}
 }
 
 func (in *Instance) observationLocked() *health.Instance {
-	f := &in.following
-	now := in.Uptime()
+	now := in.now()
 	o := &health.Instance{
-		Grace: in.cfg.Grace, ListAge: timing.MaxAnswerAge, Proposed: f.cluster != nil && f.quiet(now) < in.times.Settle, Ran: f.ran,
-		FollowedFor: now - f.since, Silence: now - f.quorumAt, Slack: in.silenceLimit() - in.times.Unreachable,
-		Joined: proc.IsClosed(in.joined), Hosting: in.hosted != nil, HostErr: in.hostErr, Alone: in.listsOnlyItselfLocked(),
+		Grace:       in.cfg.Grace,
+		ListAge:     timing.MaxAnswerAge,
+		Proposed:    in.state.Cluster() != nil && in.state.Quiet(now) < in.times.Settle,
+		Ran:         in.state.IsEstablished(),
+		FollowedFor: now.Uptime - in.state.FollowedSince(),
+		Silence:     now.Uptime - in.state.QuorumAt(),
+		Slack:       in.state.SilenceLimit(now) - in.times.Unreachable,
+		Joined:      proc.IsClosed(in.joined),
+		Hosting:     in.hosted != nil,
+		HostErr:     in.state.HostErr,
+		Alone:       in.listsOnlyItselfLocked(),
 	}
 	switch {
-	case in.pause.isolated:
+	case in.state.Pause.Isolated:
 		o.Withheld.Cause = health.BadList
-		o.Withheld.Text = errIsolated.Error() + ": " + in.listProblemLocked()
-	case in.pause.resumedAt != 0:
+		o.Withheld.Text = errIsolated.Error() + ": " + in.state.ListProblem()
+	case in.state.Pause.ResumedAt != 0:
 		o.Withheld.Cause = health.NoCluster
-		o.Withheld.Text = errPaused.Error() + ": " + cmp.Or(in.listProblemLocked(), "it is asking the listed addresses")
+		o.Withheld.Text = errPaused.Error() + ": " + cmp.Or(in.state.ListProblem(), "it is asking the listed addresses")
 	case in.hasLeaderLocked():
-		o.Leader = in.nameOf(f.leader)
+		o.Leader = in.nameOf(in.state.Leader())
 	default:
 		o.Founding.Cause, o.Founding.Text = in.foundingObstacleLocked()
 	}
 	return o
 }
 
-// listProblemLocked says what keeps this instance from finding itself in the list, or "".
-func (in *Instance) listProblemLocked() string {
-	if in.addressErr != nil && in.list.Err == nil {
-		return in.addressErr.Error()
-	}
-	return in.list.Problem(in.address)
-}
-
 // listWarningLocked says what a problem with the list means for a running cluster, or "".
 func (in *Instance) listWarningLocked() string {
-	if problem := in.listProblemLocked(); problem != "" && in.hasLeaderLocked() {
+	if problem := in.state.ListProblem(); problem != "" && in.hasLeaderLocked() {
 		m := health.Parse(problem)
 		m.Details = "while this lasts, no instance can be added, and no lost cluster replaced"
 		return m.String()
@@ -161,8 +160,8 @@ func (in *Instance) listWarningLocked() string {
 func (in *Instance) tlsWarningLocked() string {
 	t := in.transport.Load()
 	suspicion := ""
-	for _, address := range in.list.Addresses {
-		if t == nil || address == in.address || in.reportFromLocked(address) != nil {
+	for _, address := range in.state.List.Addresses {
+		if t == nil || address == in.state.Address() || in.reportFromLocked(address) != nil {
 			continue
 		}
 		err := in.exchangeErrorLocked(address)
@@ -176,7 +175,7 @@ func (in *Instance) tlsWarningLocked() string {
 			return health.Advise("Options.TLS is set here, but not at "+in.nameOf(address), health.TLSAdvice)
 		case differs:
 			return health.Advise("Options.TLS is set at "+in.nameOf(address)+", but not here", health.TLSAdvice)
-		case mayLackTLS && suspicion == "" && !in.following.ran:
+		case mayLackTLS && suspicion == "" && !in.state.IsEstablished():
 			suspicion = health.Advise("Options.TLS is set here, and "+in.nameOf(address)+" closes the connection, as an instance without TLS may", health.TLSAdvice)
 		}
 	}
@@ -189,16 +188,15 @@ const aloneWarning = "cluster of one: the discovery list has only this instance,
 // isAloneLocked reports whether the instance runs a cluster by itself, and knows of no other instance. Several such
 // clusters all look healthy.
 func (in *Instance) isAloneLocked() bool {
-	f := &in.following
-	if in.leaving {
+	if in.state.Leaving {
 		return false
 	}
-	leads := f.ran && f.leader == in.address
-	return leads && len(f.cluster.Members) == 1 && in.listsOnlyItselfLocked()
+	leads := in.state.IsEstablished() && in.state.Leader() == in.state.Address()
+	return leads && len(in.state.Cluster().Members) == 1 && in.listsOnlyItselfLocked()
 }
 
 func (in *Instance) listsOnlyItselfLocked() bool {
-	return len(in.list.Addresses) == 1 && in.list.Has(in.address)
+	return len(in.state.List.Addresses) == 1 && in.state.List.Has(in.state.Address())
 }
 
 // WaitReason says what this instance waits for before it can take locks, or "" if it waits for nothing.
@@ -212,20 +210,20 @@ func (in *Instance) waitReasonLocked() string { return in.observationLocked().Wa
 
 // foundingObstacleLocked says what the founding of a cluster waits for, as far as this instance knows.
 func (in *Instance) foundingObstacleLocked() (health.Cause, string) {
-	if problem := in.listProblemLocked(); problem != "" {
+	if problem := in.state.ListProblem(); problem != "" {
 		return health.BadList, problem
 	}
 	cause := health.NoCluster
-	for _, address := range in.list.Addresses {
+	for _, address := range in.state.List.Addresses {
 		switch r := in.reportFromLocked(address); {
-		case r == nil || r.Follows(in.following.cluster):
+		case r == nil || r.Follows(in.state.Cluster()):
 		case !r.Running():
 			if r.Groups != in.cfg.Engine.Groups {
 				cause = health.Mismatch
 			}
 		case r.Groups != in.cfg.Engine.Groups:
 			return health.Mismatch, fmt.Sprintf("the cluster at %s has %d groups, and Options.Groups is %d: it must be the same", in.nameOf(address), r.Groups, in.cfg.Engine.Groups)
-		case in.contacts[address].listsUs:
+		case in.contacts[address].ListsUs:
 			return health.BadList, health.Message{
 				Problem: "a cluster is running at " + in.nameOf(address) + ", but has a different discovery list",
 				Step:    health.ListAdvice,
@@ -235,16 +233,16 @@ func (in *Instance) foundingObstacleLocked() (health.Cause, string) {
 			return health.BadList, health.Advise("a cluster is running at "+in.nameOf(address)+", whose discovery list lacks this instance", health.ListAdvice)
 		}
 	}
-	if warning := in.tlsWarningLocked(); warning != "" && !in.following.ran { // it does not explain a lost quorum
+	if warning := in.tlsWarningLocked(); warning != "" && !in.state.IsEstablished() { // it does not explain a lost quorum
 		return health.Mismatch, warning
 	}
 	if in.cfg.Engine.Join {
 		return in.joinObstacleLocked()
 	}
-	founder := in.founderLocked()
+	founder := Founder(in.state, in.now())
 	switch r := in.reportFromLocked(founder); {
-	case in.list.KeepsChanging():
-		return health.BadList, in.obstacleLocked()
+	case in.state.List.KeepsChanging():
+		return health.BadList, Obstacle(in.state, in.now())
 	case r == nil:
 		silent := in.silentAddressesLocked()
 		if !slices.Contains(silent, founder) { // the first call to it is still under way
@@ -254,21 +252,21 @@ func (in *Instance) foundingObstacleLocked() (health.Cause, string) {
 	case r.Waiting != "":
 		return cause, peer.Printable(r.Waiting)
 	}
-	if obstacle := in.obstacleLocked(); obstacle != "" {
-		return cause, in.nameOf(in.address) + ": " + peer.Printable(obstacle)
+	if obstacle := Obstacle(in.state, in.now()); obstacle != "" {
+		return cause, in.nameOf(in.state.Address()) + ": " + peer.Printable(obstacle)
 	}
 	return cause, "the instances are agreeing to bootstrap a new cluster"
 }
 
 // joinObstacleLocked says what an instance with Join waits for.
 func (in *Instance) joinObstacleLocked() (health.Cause, string) {
-	if in.following.quiet(in.Uptime()) < in.silenceLimit() {
-		if in.following.cluster == nil {
+	if in.state.Quiet(in.now()) < in.silenceLimit() {
+		if in.state.Cluster() == nil {
 			return health.NoLeader, "no running cluster has responded yet"
 		}
 		return health.NoLeader, "the voters may be electing a leader"
 	}
-	for _, address := range in.list.Addresses {
+	for _, address := range in.state.List.Addresses {
 		if r := in.reportFromLocked(address); r != nil && r.Waiting != "" {
 			return health.NoCluster, peer.Printable(r.Waiting)
 		}

@@ -31,7 +31,7 @@ func TestStaysListedIsRefusedWhereItLooksFalse(t *testing.T) {
 			a.restart(time.Minute)
 		},
 		"an instance resumes another cluster": func(a *restartable) {
-			a.f.open(4).resuming = &resumption{ReplicaRecord: &dir.ReplicaRecord{Cluster: clusterOf(2, 1, 4)}}
+			a.f.open(4).state.BeginResuming(&dir.ReplicaRecord{Cluster: clusterOf(2, 1, 4)})
 			a.restart(time.Minute)
 		},
 		"the former process has called Shutdown": func(a *restartable) {
@@ -39,10 +39,10 @@ func TestStaysListedIsRefusedWhereItLooksFalse(t *testing.T) {
 			require.True(a.t, a.restart(time.Minute).report().Resuming)
 		},
 		"another instance has a backup": func(a *restartable) {
-			a.f.open(4).cfg.Engine.Restore = "backup"
+			a.f.open(4).state.HasBackup = true
 			a.restart(time.Minute)
 		},
-		"a backup is to be restored": func(a *restartable) { a.restart(time.Minute).cfg.Engine.Restore = "backup" },
+		"a backup is to be restored": func(a *restartable) { a.restart(time.Minute).state.HasBackup = true },
 	} {
 		runInBubble(t, name, func(t *testing.T, f *fixture) {
 			a := newRestartable(f, staysListed)

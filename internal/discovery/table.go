@@ -25,7 +25,7 @@ func (in *Instance) Table(ctx context.Context) Table {
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.names.table(rows, namedAddress{in.label, in.address})
+	return in.names.table(rows, namedAddress{in.state.Label, in.state.Address()})
 }
 
 // table takes in the labels of the rows, and gives each instance a name that no other has.
@@ -61,8 +61,8 @@ func (n *hostnames) table(rows []report.Row, self namedAddress) Table {
 // leader.
 func (in *Instance) leaderRows(ctx context.Context) (rows []report.Row) {
 	in.mu.Lock()
-	leader := in.following.leader
-	found := in.hasLeaderLocked() && in.following.leader != in.address
+	leader := in.state.Leader()
+	found := in.hasLeaderLocked() && in.state.Leader() != in.state.Address()
 	in.mu.Unlock()
 	if !found || ctx.Err() != nil {
 		return nil
@@ -91,9 +91,9 @@ func (in *Instance) knownRows() (rows []report.Row) {
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	c := cmp.Or(in.following.cluster, in.names.lastCluster(), new(report.Cluster))
-	all := map[string]report.Member{in.address: {}}
-	for _, address := range in.list.Addresses {
+	c := cmp.Or(in.state.Cluster(), in.names.lastCluster(), new(report.Cluster))
+	all := map[string]report.Member{in.state.Address(): {}}
+	for _, address := range in.state.List.Addresses {
 		all[address] = report.Member{}
 	}
 	for _, m := range c.Members {
@@ -111,8 +111,8 @@ func (in *Instance) knownRows() (rows []report.Row) {
 		if contact := in.contacts[address]; r != nil {
 			row.Zone = r.Zone
 			row.Level = r.Level
-		} else if contact != nil && contact.err != nil {
-			row.Error = describeExchangeError(contact.err)
+		} else if contact != nil && contact.Err != nil {
+			row.Error = describeExchangeError(contact.Err)
 		}
 		rows = append(rows, row)
 	}

@@ -1,0 +1,95 @@
+package state
+
+import (
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
+)
+
+// A Peer is what an instance knows of another address.
+type Peer struct {
+	// These fields are from the latest message.
+	Report          *report.Report  // nil before the first message
+	ListsUs         bool            // its ListsYou
+	ListsOurCluster bool            // its ListsYourCluster
+	Promise         *report.Promise // its Promise, if that is to this process
+	HeardAt         time.Duration
+
+	AnsweringSince time.Duration // the first report after the latest silence
+	RunningAt      time.Duration // the latest report of a running replica
+	PromisedTo     string        // the latest process at the address to which this instance has made a promise
+
+	// The caller sets these fields after an exchange.
+	Err      error // why the latest exchange has failed, unless a report has arrived since
+	FailedAt time.Duration
+	TriedAt  time.Duration // the start of the latest exchange that got a response, or failed on a new stream
+}
+
+// Uptime returns the present uptime of the peer's process, which must have reported.
+func (p *Peer) Uptime(now Time) time.Duration { return p.Report.Uptime + now.Uptime - p.HeardAt }
+
+// PeerAt returns the peer at address, and adds it if it is new.
+func (s *State) PeerAt(address string) *Peer {
+	if s.Peers[address] == nil {
+		s.Peers[address] = new(Peer)
+	}
+	return s.Peers[address]
+}
+
+// Hear keeps m as the latest message of its sender, unless a later message has overtaken m on another stream.
+func (s *State) Hear(now Time, m *report.Message) (isLatest bool) {
+	r := m.Report
+	p := s.PeerAt(r.Address)
+	isOutdated := p.Report != nil && p.Report.Instance == r.Instance && p.Report.Seq > r.Seq
+	if isOutdated {
+		return false
+	}
+	if s.ReportFrom(now, r.Address) == nil {
+		p.AnsweringSince = now.Uptime
+	}
+	if r.Running() {
+		p.RunningAt = now.Uptime
+	}
+	p.Report = r
+	p.ListsUs = m.ListsYou
+	p.ListsOurCluster = m.ListsYourCluster || !r.ChecksRivals()
+	p.HeardAt = now.Uptime
+	p.Err = nil
+	p.Promise = nil
+	if m.Promise != nil && m.Promise.Instance == s.ID {
+		p.Promise = m.Promise
+	}
+	return true
+}
+
+// SilenceLimit returns the time after which a silent instance or replica counts as unreachable.
+func (s *State) SilenceLimit(now Time) time.Duration {
+	return s.Times.Unreachable + now.Slack(raft.GoroutineWakeupsPerHandshake)
+}
+
+// ReportFrom returns the current report of another instance. It returns nil if that instance does not respond, and for
+// the own address.
+func (s *State) ReportFrom(now Time, address string) *report.Report {
+	p := s.Peers[address]
+	responds := p != nil && p.Err == nil && now.Uptime-p.HeardAt < s.SilenceLimit(now)
+	if address == s.address || !responds {
+		return nil
+	}
+	return p.Report
+}
+
+// FindReport returns the current report of another instance that matches, or nil. Of several it returns the report
+// from the lowest address, so that messages are stable.
+func (s *State) FindReport(now Time, match func(*report.Report) bool) (found *report.Report) {
+	for address := range s.Peers {
+		hasFoundLower := found != nil && address > found.Address
+		if hasFoundLower {
+			continue
+		}
+		if r := s.ReportFrom(now, address); r != nil && match(r) {
+			found = r
+		}
+	}
+	return found
+}

@@ -1,0 +1,138 @@
+package state
+
+import (
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/dir"
+	"github.com/quorumlock/quorumlock/internal/discovery/list"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
+)
+
+// Config has what is fixed for the life of a process.
+type Config struct {
+	ID           string // random ID of the process
+	Groups       int    // Options.Groups
+	Join         bool   // Options.Join
+	HasBackup    bool   // Options.Restore is set
+	StaysListed  bool   // Options.StaysListed
+	NetNamespace uint64 // 0 if the kernel does not identify it
+	Times        timing.Times
+
+	// NameOf names the instance at an address in a message. No decision depends on the name.
+	NameOf func(address string) string
+}
+
+// A Time is one moment, on each clock of the process.
+type Time struct {
+	Uptime time.Duration
+	Lease  time.Duration // the lease clock, which also counts while the machine is suspended, and across a restart
+	Wall   time.Time
+
+	// WakeupDelay is how long a goroutine may have to wait for a CPU at this moment. It lengthens the waits for a report.
+	WakeupDelay time.Duration
+}
+
+// Slack returns the extra time for an operation in which goroutines must wake up so many times.
+func (t Time) Slack(wakeups int) time.Duration { return time.Duration(wakeups) * t.WakeupDelay }
+
+// A State is what one instance knows.
+type State struct {
+	Config
+
+	// Only transitions.go changes these fields. Most have a method of the same name, which describes them.
+	phase       Phase
+	revision    uint64
+	generation  uint64
+	address     string
+	movedAt     time.Duration
+	absentAt    time.Duration
+	following   following
+	quorumAt    time.Duration
+	resumption  *Resumption
+	replica     *Replica
+	predecessor string // ID of the cluster that it gave up for a founding, until it follows a cluster that runs
+	replaced    string
+	foundings   uint64
+
+	// What the instance has heard. A new answer, member or promise must go through a method in transitions.go.
+	List      *list.List
+	Listing   *dir.Listing     // nil without StaysListed, and while the list lacks the address
+	Peers     map[string]*Peer // the other instances, by address
+	Sightings list.Sightings   // the known members
+	Observed  Observed
+
+	// The processes that have started so lately that a cached answer may lack them. Such an answer allows no founding.
+	Promises       list.Promises // to resuming processes; only these also forbid a resumption after a short gap
+	FormerPromises list.Promises // from the record of the former process
+	RivalHosts     list.Promises // see rules.IsRivalHost; an entry ends early when its process follows this instance's cluster
+
+	// The caller sets these fields. They need no revision, since an instance checks its own obstacles when it accepts.
+	Label      report.Label
+	Leaving    bool          // Shutdown was called
+	AddressErr error         // why there is no address, or why the address is not this instance's alone
+	HasLostIP  bool          // the machine no longer has the instance's IP address
+	HostErr    error         // why the last replica has failed
+	HostAfter  time.Duration // the instance hosts no other replica until then
+	Pause      Pause
+}
+
+// New returns the state of a process that has just started. It is Searching, and has no address.
+func New(cfg Config) *State {
+	return &State{
+		Config:         cfg,
+		phase:          Searching,
+		List:           list.New(cfg.Times.AnswerAge),
+		Peers:          make(map[string]*Peer),
+		Sightings:      make(list.Sightings),
+		Promises:       make(list.Promises),
+		FormerPromises: make(list.Promises),
+		RivalHosts:     make(list.Promises),
+	}
+}
+
+// Phase returns the phase of the instance.
+func (s *State) Phase() Phase { return s.phase }
+
+// IsEstablished reports whether the phase is Established.
+func (s *State) IsEstablished() bool { return s.phase == Established }
+
+// Revision returns a number that grows with each change on which a founder's judgment depends. A proposal names the
+// revision that its founder has judged, and the instance refuses any other than the present revision.
+func (s *State) Revision() uint64 { return s.revision }
+
+// Generation returns a number that grows whenever the instance begins or ceases to follow a cluster. The program's
+// sessions must not outlast their generation.
+func (s *State) Generation() uint64 { return s.generation }
+
+// Address returns the address of the instance, or "" until the instance has found one.
+func (s *State) Address() string { return s.address }
+
+// MovedAt returns when the instance last changed its address, or 0. Only later answers must name the new address.
+func (s *State) MovedAt() time.Duration { return s.movedAt }
+
+// AbsentAt returns when the instance was last unlisted or paused, and so may have missed a founding.
+func (s *State) AbsentAt() time.Duration { return s.absentAt }
+
+// ListProblem says what keeps the instance from finding itself in the list, or returns "".
+func (s *State) ListProblem() string {
+	if s.AddressErr != nil && s.List.Err == nil {
+		return s.AddressErr.Error()
+	}
+	return s.List.Problem(s.address)
+}
+
+// A Pause is the state of the guard that keeps a hosted replica from serving after a long pause of the process. The
+// guard also stops an only voter that is isolated.
+type Pause struct {
+	CheckedAt   time.Duration // on the lease clock
+	ServesUntil time.Duration // on the lease clock
+	ResumedAt   time.Duration // when a pause was noticed; 0 once the cluster is confirmed
+	Isolated    bool
+}
+
+// Blocks reports whether the guard has found a reason not to serve.
+func (p Pause) Blocks() bool { return p.ResumedAt != 0 || p.Isolated }
+
+// MayServe reports whether the hosted replica may serve clients. It is false from the first moment after a long pause.
+func (p Pause) MayServe(now Time) bool { return now.Lease < p.ServesUntil }
