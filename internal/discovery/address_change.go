@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
+	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
@@ -85,7 +86,7 @@ func (in *Instance) moveNow(addresses []string) error {
 		return nil
 	}
 	in.mu.Lock()
-	hasOnlyVote := HasOnlyVote(in.state)
+	hasOnlyVote := rules.HasOnlyVote(in.state)
 	in.mu.Unlock()
 	if hasOnlyVote && in.cfg.Engine.Join {
 		return fmt.Errorf("this machine is now listed as %s, but this instance has the only vote, and a move would end its cluster. "+

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
-	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 )
 
@@ -62,11 +61,6 @@ func (in *Instance) collectCarryover(ctx context.Context, grace time.Duration) (
 	}
 	c.SetOwnHolds(processes, own)
 	return c, err
-}
-
-// wantsRestore reports whether this instance has a backup for the next cluster.
-func wantsRestore(s *state.State) bool {
-	return s.HasBackup && !s.IsEstablished()
 }
 
 // readBackup reads Options.Restore, if it is set, for a cluster that is founded before this instance has seen one run.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -215,8 +216,8 @@ func (in *Instance) withReport(m report.Message, address string) report.Message 
 	m.ListsYou = in.state.List.Has(address)
 	m.Stalled = in.rollout.stalled
 	if c := in.contacts[address]; c != nil && c.Report != nil {
-		m.ListsYourCluster = MostMembers(c.Report.Cluster, in.state.List.Has)
-		m.Promise = PromiseTo(in.state, in.now(), c.Peer)
+		m.ListsYourCluster = rules.MostMembers(c.Report.Cluster, in.state.List.Has)
+		m.Promise = rules.PromiseTo(in.state, in.now(), c.Peer)
 	}
 	return m
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
@@ -25,7 +26,7 @@ func (in *Instance) logLossLocked(now state.Time, warning string, args ...any) {
 	case state.Established:
 		in.Log.Warn(warning, args...)
 	case state.Resuming:
-		why := cmp.Or(ResumeObstacle(in.state, now), "the instances have agreed on a new cluster")
+		why := cmp.Or(rules.ResumeObstacle(in.state, now), "the instances have agreed on a new cluster")
 		in.logNotResuming(why, in.crashes == 0 /* wasShutDown */)
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
-	"github.com/quorumlock/quorumlock/internal/discovery/state"
+	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
@@ -38,8 +38,8 @@ func (in *Instance) targetsLocked() (targets []string) {
 	case in.state.Pause.ResumedAt != 0:
 		return slices.Concat(targets, in.state.Sightings.Addresses(), listed)
 	case !hasLeader:
-		return slices.Concat(targets, in.foundingTargetsLocked(), ResumeTargets(in.state, in.now()))
-	case in.state.Leader() != in.state.Address() && MostMembers(in.state.Cluster(), in.state.List.Has):
+		return slices.Concat(targets, in.foundingTargetsLocked(), rules.ResumeTargets(in.state, in.now()))
+	case in.state.Leader() != in.state.Address() && rules.MostMembers(in.state.Cluster(), in.state.List.Has):
 		return append(targets, in.state.Leader())
 	case in.state.Leader() != in.state.Address():
 		return append(targets, in.state.Leader(), in.searchLocked())
@@ -63,12 +63,12 @@ func (in *Instance) targetsLocked() (targets []string) {
 // founder.
 func (in *Instance) foundingTargetsLocked() (targets []string) {
 	listed := in.state.List.Addresses
-	if len(listed) == 0 || IsFounder(in.state, in.now()) {
+	if len(listed) == 0 || rules.IsFounder(in.state, in.now()) {
 		return listed
 	}
 	founder := listed[0]
 	if !in.cfg.Engine.Join {
-		founder = Founder(in.state, in.now())
+		founder = rules.Founder(in.state, in.now())
 	}
 	// Those before the founder may recover. As many after it are tried, since all but this instance may have Join.
 	position, _ := slices.BinarySearch(listed, founder)
@@ -99,51 +99,11 @@ func (in *Instance) searchLocked() string {
 	return listed[(own+in.turn)%len(listed)]
 }
 
-// OwnReport returns the instance's report, with the fields on which the rules of other instances depend.
-func OwnReport(s *state.State, now state.Time) *report.Report {
-	r := &report.Report{
-		Instance: s.ID,
-		Revision: s.Revision(),
-		Label:    s.Label,
-		Address:  s.Address(),
-		Uptime:   now.Uptime,
-		Clock:    now.Wall.UnixMilli(),
-		Groups:   s.Groups,
-
-		Cluster: s.Cluster(),
-		Replica: s.ReplicaState(now),
-		Quiet:   s.Quiet(now),
-
-		List:     s.List.Digest,
-		ListSize: len(s.List.Addresses),
-		Answer:   s.List.Shared,
-		Unlisted: s.List.Err != nil || !s.List.Has(s.Address()),
-
-		CannotFound:  cannotFound(s, now),
-		Obstacle:     Obstacle(s, now),
-		WantsRestore: wantsRestore(s),
-		Rival:        rivalAddress(s, now),
-		Replaced:     s.Replaced(),
-	}
-	if s.Phase() == state.Resuming {
-		r.Resuming = true
-		r.Recorded = s.Resumption().Cluster.ID
-	}
-	lacksLeader := r.Cluster != nil && !s.HasLeader(now)
-	if r.Replica != nil || lacksLeader {
-		r.Sightings = s.Sightings.Report(r.Cluster, s.List, now.Uptime)
-	}
-	if r.Replica != nil {
-		r.Sightings[r.Replica.ID] = report.Sighting{Age: now.Uptime - s.MovedAt(), List: r.List}
-	}
-	return r
-}
-
 // reportLocked returns this instance's report.
 func (in *Instance) reportLocked() *report.Report {
 	now := in.now()
 	in.seq++
-	r := OwnReport(in.state, now)
+	r := rules.OwnReport(in.state, now)
 	r.Seq = in.seq
 	r.AgreedTime = in.clocks.agreedTime()
 
@@ -217,4 +177,14 @@ func affectsPlan(a, b *report.Report) bool {
 		return [6]bool{r.Leaving, r.Available, r.Cluster != nil, s.ID != 0, s.Ready, s.Drained}
 	}
 	return a.Instance != b.Instance || stage(a) != stage(b)
+}
+
+// delistedLocked returns the addresses that have left the list and are due for an exchange. Those that fail are tried
+// less often, since most have ended.
+func (in *Instance) delistedLocked() []string {
+	return slices.DeleteFunc(in.state.List.Remembered(), func(address string) bool {
+		c := in.contacts[address]
+		hasJustFailed := c != nil && c.Err != nil && in.Uptime()-c.calledAt < in.times.Unit
+		return in.state.List.Has(address) || hasJustFailed
+	})
 }

@@ -3,6 +3,8 @@ package discovery
 import (
 	"log/slog"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 )
 
 // exchangeLoop exchanges reports until the instance stops, and founds a cluster when that is due.
@@ -30,7 +32,7 @@ func (in *Instance) exchangeLoop() {
 		listWarning := in.listWarningLocked()
 		rivalWarning := in.rivalWarningLocked()
 		clockWarning := in.clocks.warning(in.state.Address())
-		resumeObstacle := ResumeObstacle(in.state, in.now())
+		resumeObstacle := rules.ResumeObstacle(in.state, in.now())
 		if in.logsOutage { // "nothing can be locked" gives the same reason
 			reason = ""
 		}
@@ -48,7 +50,7 @@ func (in *Instance) exchangeLoop() {
 // exchangeIntervalLocked returns the time until the next round of exchanges. During a long wait only the founder and the
 // replicas keep the short one, so that many instances do not load the few that could end it.
 func (in *Instance) exchangeIntervalLocked() time.Duration {
-	isBystander := in.hosted == nil && in.state.List.Has(in.state.Address()) && !IsFounder(in.state, in.now())
+	isBystander := in.hosted == nil && in.state.List.Has(in.state.Address()) && !rules.IsFounder(in.state, in.now())
 	hasWaitedLong := in.state.Quiet(in.now()) > in.times.Settle
 	leavesItToOthers := isBystander && hasWaitedLong
 	if in.isSteadyLocked() || leavesItToOthers {

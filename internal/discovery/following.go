@@ -9,6 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
@@ -103,11 +104,11 @@ func (in *Instance) learnRoleLocked(r *report.Report, listsUs bool) {
 
 // maybeAdoptLocked follows the cluster in r if that takes precedence over the instance's own.
 func (in *Instance) maybeAdoptLocked(now state.Time, r *report.Report) {
-	switch DecideAdoption(in.state, now, r) {
-	case Ignore:
-	case ReportAsReplaced:
+	switch rules.DecideAdoption(in.state, now, r) {
+	case rules.Ignore:
+	case rules.ReportAsReplaced:
 		in.state.NoteReplaced(now, r.Cluster)
-	case Adopt:
+	case rules.Adopt:
 		in.logLossLocked(now, replacedCluster, "address", r.Address, "instance", r.Name())
 		in.logJoining(r.Address)
 		in.state.Adopt(now, r.Cluster)
@@ -115,62 +116,31 @@ func (in *Instance) maybeAdoptLocked(now state.Time, r *report.Report) {
 	}
 }
 
-// An Adoption is what an instance does about the cluster in another instance's report.
-type Adoption int
-
-const (
-	Ignore           Adoption = iota
-	Adopt                     // follow the cluster
-	ReportAsReplaced          // tell the cluster to end: its tokens are too low, so stores would refuse its holders
-)
-
-// DecideAdoption judges the cluster in r, which is the latest report of another instance.
-func DecideAdoption(s *state.State, now state.Time, r *report.Report) Adoption {
-	if r.Follows(s.Cluster()) || !r.HasQuorum() || r.Groups != s.Groups {
-		return Ignore
+// yieldLocked gives up this instance's cluster if r, the latest report of another instance, shows that it must not run.
+func (in *Instance) yieldLocked(now state.Time, r *report.Report) {
+	warn := func(message string) { in.Log.Warn(message, "address", r.Address, "instance", r.Name()) }
+	switch rules.DecideYield(in.state, now, r) {
+	case rules.KeepCluster:
+		return
+	case rules.AbandonReplaced:
+		warn(replacedCluster)
+		in.state.NoteReplaced(now, in.state.Cluster())
+	case rules.AbandonUnlisted:
+		warn("the list names another cluster in place of this instance's: giving up its locks")
+		in.state.Abandon(now)
+	case rules.StopFounding:
+		warn("another cluster is running: giving up the new one")
+		in.state.StopFounding()
 	}
-	wasReplaced := r.Cluster.ID == s.Replaced()
-	keepsOwnCluster := s.Cluster() != nil && !r.Running() // only a cluster that grants locks takes the place of another
-	if wasReplaced || keepsOwnCluster {
-		return Ignore
-	}
-	isMerge := s.IsEstablished() && s.Quiet(now) < s.Times.Stuck
-	if !listsAllow(s, r, isMerge) {
-		return Ignore
-	}
-	isSurelyOfThisDeployment := isMerge || r.List == s.List.Digest
-	switch isLower, isKnown := hasLowerTokens(s, r); {
-	case !isKnown:
-		return Ignore
-	case !isLower:
-		return Adopt
-	case isSurelyOfThisDeployment:
-		return ReportAsReplaced
-	}
-	return Ignore
+	in.applyStateLocked()
 }
 
-// listsAllow reports whether the lists show that the cluster in r is of this deployment. isMerge tells whether the
-// instance's own cluster may still be running.
-func listsAllow(s *state.State, r *report.Report, isMerge bool) bool {
-	sender := s.Peers[r.Address]
-	mayBeCutOff := s.IsEstablished() && MostMembers(s.Cluster(), s.List.Has) // the own cluster may still run at the listed members
-	switch {
-	case mayBeCutOff && !sender.ListsOurCluster:
-		return false
-	case isMerge:
-		return r.Cluster.NewerThan(s.Cluster()) && mayMerge(s, r)
+// noteRivalHostLocked remembers the sender of r while it runs a replica of a rival.
+func (in *Instance) noteRivalHostLocked(now state.Time, r *report.Report) {
+	switch s := in.state; {
+	case rules.IsRivalHost(s, now, r):
+		s.RivalHosts.Add(r.Address, now.Uptime-r.Uptime)
+	case r.Follows(s.Cluster()): // the sightings have its replica
+		delete(s.RivalHosts, r.Address)
 	}
-	return MayFollow(r, s.List, sender.ListsUs)
-}
-
-// hasLowerTokens reports whether the cluster in r grants tokens below one that the instance has seen in another.
-// Only a leader's report tells.
-func hasLowerTokens(s *state.State, r *report.Report) (isLower, isKnown bool) {
-	knowsOtherToken := !s.Observed.Token.IsZero() && !s.Observed.TokenOf.Is(r.Cluster)
-	if s.Join || !r.ChecksRivals() || !knowsOtherToken {
-		return false, true
-	}
-	lowest := r.Replica.Summary.LowestToken()
-	return lowest < s.Observed.Token, !lowest.IsZero()
 }

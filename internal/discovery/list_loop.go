@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -61,12 +62,12 @@ func (in *Instance) recordAnswer(addresses []string, err error, askedAt time.Dur
 	if hasChanged {
 		in.signalLocked()
 	}
-	if IsFounderUnlisted(in.state) {
+	if rules.IsFounderUnlisted(in.state) {
 		in.Log.Warn("the list no longer names this instance: giving up the new cluster", "address", in.state.Address())
 		in.state.StopFounding()
 		in.applyStateLocked()
 	}
-	for _, address := range ForgettableAddresses(in.state, now) {
+	for _, address := range rules.ForgettableAddresses(in.state, now) {
 		in.state.List.Forget(address)
 	}
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
-	"github.com/quorumlock/quorumlock/internal/discovery/state"
 )
 
 // A restarted process must know the members that the former process knew. Otherwise a cached list that lacks them lets it
@@ -69,13 +68,4 @@ func (in *Instance) loadKnownMembers(address string) {
 	for _, m := range known.Members {
 		in.state.Sightings.AddRecorded(list.Member{Cluster: &m.Cluster, ID: m.ID, Address: m.Address, Since: recordedAt - m.Age, MayFound: m.MayFound})
 	}
-}
-
-// possibleFounders returns the members that may have bootstrapped a cluster during a restart. With Join, those from
-// the record count only if they are known to lack Join, since an instance that misses its resumption needs an operator.
-func possibleFounders(s *state.State) list.Sightings {
-	if !s.Join {
-		return s.Sightings
-	}
-	return s.Sightings.LikelyFounders()
 }

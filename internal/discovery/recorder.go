@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
+	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
@@ -54,7 +55,7 @@ func (in *Instance) loadRecord(address string) {
 		wasShutDown := in.formerRecord != nil && in.formerRecord.Age == 0
 		in.logNotResuming(refusal, wasShutDown)
 	case e.StaysListed && e.NetNamespace == 0:
-		in.Log.Warn(UnknownNamespace)
+		in.Log.Warn(rules.UnknownNamespace)
 	}
 	if r == nil {
 		return
@@ -154,21 +155,9 @@ func (in *Instance) keysLocked() []string {
 	return c.Keys()
 }
 
-// ReplicaToRecord describes the replica that a later process may resume, or returns nil. For a running replica, the
-// caller adds the versions of its files.
-func ReplicaToRecord(s *state.State, now state.Time) *dir.ReplicaRecord {
-	if s.Phase() == state.Resuming { // its time must stay, since a founding may have taken place since
-		return s.Resumption().ReplicaRecord
-	}
-	if !s.RunsReplica() || !s.IsEstablished() || !s.Pause.MayServe(now) {
-		return nil
-	}
-	return &dir.ReplicaRecord{ID: s.Replica().ID, Cluster: s.Cluster(), List: s.List.Digest, LeaseClock: now.Lease, Clock: now.Wall.UnixMilli()}
-}
-
 // replicaRecordLocked describes the replica that a later process may resume, or returns nil.
 func (in *Instance) replicaRecordLocked() *dir.ReplicaRecord {
-	r := ReplicaToRecord(in.state, in.now())
+	r := rules.ReplicaToRecord(in.state, in.now())
 	if r == nil || in.state.Phase() == state.Resuming {
 		return r
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/locktype"
 )
@@ -75,7 +76,7 @@ func (l *leadership) addCandidatesLocked(s *plan.Situation) {
 	in := l.in
 	c := in.state.Cluster()
 	own := in.reportLocked()
-	isFollowable := MayFollow(own, in.state.List, true /* listsUs */) // by an instance with the same list
+	isFollowable := rules.MayFollow(own, in.state.List, true /* listsUs */) // by an instance with the same list
 	listsDiffer := false
 	for _, address := range in.state.List.Addresses {
 		isMember := slices.ContainsFunc(c.Members, func(m report.Member) bool { return m.Address == address })

@@ -8,6 +8,8 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
@@ -239,10 +241,10 @@ func (in *Instance) foundingObstacleLocked() (health.Cause, string) {
 	if in.cfg.Engine.Join {
 		return in.joinObstacleLocked()
 	}
-	founder := Founder(in.state, in.now())
+	founder := rules.Founder(in.state, in.now())
 	switch r := in.reportFromLocked(founder); {
 	case in.state.List.KeepsChanging():
-		return health.BadList, Obstacle(in.state, in.now())
+		return health.BadList, rules.Obstacle(in.state, in.now())
 	case r == nil:
 		silent := in.silentAddressesLocked()
 		if !slices.Contains(silent, founder) { // the first call to it is still under way
@@ -252,7 +254,7 @@ func (in *Instance) foundingObstacleLocked() (health.Cause, string) {
 	case r.Waiting != "":
 		return cause, peer.Printable(r.Waiting)
 	}
-	if obstacle := Obstacle(in.state, in.now()); obstacle != "" {
+	if obstacle := rules.Obstacle(in.state, in.now()); obstacle != "" {
 		return cause, in.nameOf(in.state.Address()) + ": " + peer.Printable(obstacle)
 	}
 	return cause, "the instances are agreeing to bootstrap a new cluster"
@@ -278,4 +280,19 @@ func (in *Instance) joinObstacleLocked() (health.Cause, string) {
 	m.Problem += ". Join is set, so this instance does not bootstrap a new cluster"
 	m.Step = cmp.Or(m.Step, health.JoinAdvice)
 	return health.NoFounder, m.String()
+}
+
+// rivalWarningLocked says that a running cluster has met a rival, or returns "".
+func (in *Instance) rivalWarningLocked() string {
+	if !in.state.IsEstablished() || !in.hasLeaderLocked() {
+		return ""
+	}
+	r := in.state.FindReport(in.now(), func(r *report.Report) bool {
+		return rules.ShowsRival(in.state, r) && (in.state.List.Has(r.Address) || in.contacts[r.Address].ListsUs)
+	})
+	if r == nil {
+		return ""
+	}
+	return health.Advise("another cluster is running at "+r.Name()+", and does not share these locks",
+		"If it belongs to this deployment, make the discovery list include all instances. Otherwise give each deployment its own Options.Cluster")
 }

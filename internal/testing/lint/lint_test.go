@@ -53,8 +53,11 @@ const dragonboat = "github.com/lni/"
 var mayRaft = []string{"internal/engine/replica", "internal/engine/datadir", "internal/engine/filter", "internal/engine/raftlog", "internal/testing/lab"}
 
 // pure are the files that are told and never ask: of their answers, all replicas
-// must have the same.
-var pure = []string{"internal/state/lockfsm/*.go", "queue/*.go", "sessions/*.go", "internal/state/wire/*.go"}
+// must have the same. The state and rules of discovery are pure so that a table can test them.
+var pure = []string{
+	"internal/state/lockfsm/*.go", "queue/*.go", "sessions/*.go", "internal/state/wire/*.go",
+	"internal/discovery/rules/*.go", "internal/discovery/state/*.go",
+}
 
 // impureImports are what the pure files have no use for.
 var impureImports = []string{"os", "net", "log", "math/rand", "crypto/rand", "context", "runtime", "syscall", "testing", "hash/maphash"}

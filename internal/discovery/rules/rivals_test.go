@@ -1,4 +1,4 @@
-package discovery
+package rules
 
 import (
 	"testing"

@@ -1,0 +1,46 @@
+package rules
+
+import (
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
+)
+
+// OwnReport returns the instance's report, with the fields on which the rules of other instances depend.
+func OwnReport(s *state.State, now state.Time) *report.Report {
+	r := &report.Report{
+		Instance: s.ID,
+		Revision: s.Revision(),
+		Label:    s.Label,
+		Address:  s.Address(),
+		Uptime:   now.Uptime,
+		Clock:    now.Wall.UnixMilli(),
+		Groups:   s.Groups,
+
+		Cluster: s.Cluster(),
+		Replica: s.ReplicaState(now),
+		Quiet:   s.Quiet(now),
+
+		List:     s.List.Digest,
+		ListSize: len(s.List.Addresses),
+		Answer:   s.List.Shared,
+		Unlisted: s.List.Err != nil || !s.List.Has(s.Address()),
+
+		CannotFound:  cannotFound(s, now),
+		Obstacle:     Obstacle(s, now),
+		WantsRestore: wantsRestore(s),
+		Rival:        rivalAddress(s, now),
+		Replaced:     s.Replaced(),
+	}
+	if s.Phase() == state.Resuming {
+		r.Resuming = true
+		r.Recorded = s.Resumption().Cluster.ID
+	}
+	lacksLeader := r.Cluster != nil && !s.HasLeader(now)
+	if r.Replica != nil || lacksLeader {
+		r.Sightings = s.Sightings.Report(r.Cluster, s.List, now.Uptime)
+	}
+	if r.Replica != nil {
+		r.Sightings[r.Replica.ID] = report.Sighting{Age: now.Uptime - s.MovedAt(), List: r.List}
+	}
+	return r
+}

@@ -1,0 +1,151 @@
+package rules
+
+import (
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/discovery/dir"
+	"github.com/quorumlock/quorumlock/internal/discovery/list"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
+)
+
+// ResumeObstacle says why the recorded replica must not be reopened now. It returns "" if it may, or there is none.
+func ResumeObstacle(s *state.State, now state.Time) string {
+	p := s.Resumption()
+	switch {
+	case p == nil:
+		return ""
+	case s.Leaving:
+		return "the instance is shutting down"
+	case s.ListProblem() != "":
+		return s.ListProblem()
+	case !s.Pause.MayServe(now): // it would write a record without the replica
+		return "the process has just started, or was paused"
+	}
+	isSuccessor := func(r *report.Report) bool {
+		return !r.Follows(p.Cluster) && showsListedRival(s, r)
+	}
+	if r := s.FindReport(now, isSuccessor); r != nil { // a wrong list may have led to a founding without the witness
+		return "another cluster is running at " + r.Name()
+	}
+	obstacle := staysListedObstacle(s, now, p)
+	if obstacle == "" || hasWitness(s, now, p) || isGapShort(s, now, p) {
+		return ""
+	}
+	return health.Message{
+		Problem: "no instance that has run throughout the restart responds, so a new cluster may have replaced the old one",
+		Details: obstacle,
+	}.String()
+}
+
+// hasWitness reports whether an instance has followed the cluster throughout the gap. Any founding would have
+// needed its acceptance.
+func hasWitness(s *state.State, now state.Time, p *state.Resumption) bool {
+	gap := p.Gap(now)
+	isWitness := func(r *report.Report) bool {
+		promise := s.Peers[r.Address].Promise
+		if promise == nil {
+			return false
+		}
+		followedFor := promise.Following - promise.Following/8 // an eighth for drift
+		return s.List.Has(r.Address) && r.Follows(p.Cluster) && followedFor > gap
+	}
+	return s.FindReport(now, isWitness) != nil
+}
+
+// isGapShort reports whether a cluster that was founded in the gap would still be in its grace period, and all
+// instances answer that there is none. It demands as much of the list as a founding does.
+func isGapShort(s *state.State, now state.Time, p *state.Resumption) bool {
+	l := s.List
+	switch {
+	case p.Gap(now) >= s.Times.ShortGap:
+		return false
+	case omission(s, now, possibleFounders(s)) != "":
+		return false
+	case l.Digest != p.List && !l.Settled(s.Times.Unit): // one answer may be a sample
+		return false
+	case s.HasBackup: // all may have been restarted to restore it
+		return false
+	}
+	for _, address := range l.Addresses {
+		if address == s.Address() {
+			continue
+		}
+		r := s.ReportFrom(now, address)
+		if r == nil {
+			return false
+		}
+		promise := s.Peers[address].Promise
+		hasPromised := promise != nil && promise.ListIsComplete
+		hasSameList := r.List == l.Digest
+		if !hasPromised || !hasSameList || r.FollowsOtherThan(p.Cluster) {
+			return false
+		}
+	}
+	return true
+}
+
+// possibleFounders returns the members that may have bootstrapped a cluster during a restart. With Join, those from
+// the record count only if they are known to lack Join, since an instance that misses its resumption needs an operator.
+func possibleFounders(s *state.State) list.Sightings {
+	if !s.Join {
+		return s.Sightings
+	}
+	return s.Sightings.LikelyFounders()
+}
+
+// wantsRestore reports whether this instance has a backup for the next cluster.
+func wantsRestore(s *state.State) bool {
+	return s.HasBackup && !s.IsEstablished()
+}
+
+// PromiseTo returns the promise for a message to a peer that has reported, or nil if the peer is not resuming.
+func PromiseTo(s *state.State, now state.Time, peer *state.Peer) *report.Promise {
+	if !peer.Report.Resuming {
+		return nil
+	}
+	mayHaveBeenPaused := s.Cluster() != nil && !s.Pause.MayServe(now) // AbsentAt may not show the pause yet
+	if mayHaveBeenPaused {
+		return nil
+	}
+	followedFor := now.Uptime - max(s.FollowedSince(), s.AbsentAt())
+	listsEveryone := s.ListProblem() == "" && omission(s, now, possibleFounders(s)) == ""
+	return &report.Promise{Instance: peer.PromisedTo, Following: followedFor, ListIsComplete: listsEveryone && !wantsRestore(s)}
+}
+
+// EndsResumption reports whether r shows that the recorded replica must never be reopened.
+func EndsResumption(s *state.State, r *report.Report) bool {
+	p := s.Resumption()
+	if p == nil {
+		return false
+	}
+	wasReplaced := r.Replaced == p.Cluster.ID
+	wasRemoved := r.Follows(p.Cluster) && r.Cluster.Version > p.Cluster.Version && !r.Cluster.HasMember(p.ID)
+	return wasReplaced || wasRemoved
+}
+
+// ResumeTargets returns the addresses from which a proof may come.
+func ResumeTargets(s *state.State, now state.Time) (targets []string) {
+	p := s.Resumption()
+	switch {
+	case p == nil:
+		return nil
+	case p.Gap(now) < s.Times.ShortGap, doubtStaysListed(s, p) == "":
+		return s.List.Addresses
+	}
+	for _, m := range p.Cluster.Members {
+		targets = append(targets, m.Address)
+	}
+	return targets
+}
+
+// ReplicaToRecord describes the replica that a later process may resume, or returns nil. For a running replica, the
+// caller adds the versions of its files.
+func ReplicaToRecord(s *state.State, now state.Time) *dir.ReplicaRecord {
+	if s.Phase() == state.Resuming { // its time must stay, since a founding may have taken place since
+		return s.Resumption().ReplicaRecord
+	}
+	if !s.RunsReplica() || !s.IsEstablished() || !s.Pause.MayServe(now) {
+		return nil
+	}
+	return &dir.ReplicaRecord{ID: s.Replica().ID, Cluster: s.Cluster(), List: s.List.Digest, LeaseClock: now.Lease, Clock: now.Wall.UnixMilli()}
+}

@@ -1,0 +1,85 @@
+package rules
+
+import (
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
+)
+
+// A Yield is what an instance does about its own cluster after another instance's report.
+type Yield int
+
+const (
+	KeepCluster     Yield = iota
+	AbandonReplaced       // another cluster has replaced it
+	AbandonUnlisted       // the list names another running cluster in its place
+	StopFounding          // it has not run yet, and must not run beside a rival
+)
+
+// DecideYield tells whether r, the latest report of another instance, shows that this instance's cluster must not run.
+func DecideYield(s *state.State, now state.Time, r *report.Report) Yield {
+	own := s.Cluster()
+	switch {
+	case own == nil:
+	case r.Replaced == own.ID:
+		return AbandonReplaced
+	case isStartingCluster(s):
+		followerSeesRival := r.Follows(own) && r.Rival != ""
+		hostsLaterCluster := r.HasQuorum() && r.Cluster.NewerThan(own) // its grace period may end at about the same time
+		isRival := (ShowsRival(s, r) || hostsLaterCluster) && mayBelong(s, now, r)
+		if followerSeesRival || isRival {
+			return StopFounding
+		}
+	case s.IsEstablished():
+		ownMayBeListed := MostMembers(own, func(address string) bool { return mayBeListed(s, address) })
+		if showsListedRival(s, r) && !ownMayBeListed {
+			return AbandonUnlisted
+		}
+	}
+	return KeepCluster
+}
+
+// isStartingCluster reports whether this instance is the founder of a cluster that grants no locks yet.
+func isStartingCluster(s *state.State) bool {
+	hostsFirstReplica := s.Phase() == state.Starting && s.RunsReplica()
+	return s.Phase() == state.Proposing || hostsFirstReplica
+}
+
+// IsFounderUnlisted reports whether this instance must give up its new cluster because of the latest answer. The
+// instances in that answer could bootstrap a cluster without this instance.
+func IsFounderUnlisted(s *state.State) bool {
+	return isStartingCluster(s) && s.List.HasDropped(s.Address())
+}
+
+// ShowsRival reports whether the sender of r is in contact with a running cluster other than this instance's.
+func ShowsRival(s *state.State, r *report.Report) bool {
+	heardQuorumLately := r.Cluster != nil && r.Cluster.Version > 0 && r.Quiet < s.Times.Settle
+	inContact := r.Running() || heardQuorumLately
+	return inContact && !r.Follows(s.Cluster())
+}
+
+// showsListedRival reports whether the sender of r is in contact with a rival whose members the list names.
+func showsListedRival(s *state.State, r *report.Report) bool {
+	return ShowsRival(s, r) && isListed(r, s.List)
+}
+
+// IsRivalHost reports whether the sender of r runs a replica of a rival. The sender may fall silent, and a cached answer
+// from before its start would then hide it. So the sender counts as if it had got a promise at its start.
+func IsRivalHost(s *state.State, now state.Time, r *report.Report) bool {
+	return !r.Follows(s.Cluster()) && r.Running() && mayBelong(s, now, r)
+}
+
+// rivalAddress returns an address at which a rival of this deployment runs while this instance's cluster has not run
+// yet, or "".
+func rivalAddress(s *state.State, now state.Time) string {
+	if s.Cluster() == nil || s.IsEstablished() {
+		return ""
+	}
+	showsRival := func(r *report.Report) bool {
+		isRecent := s.Peers[r.Address].HeardAt > s.FollowedSince() // an earlier report may show the cluster that has ended since
+		return isRecent && ShowsRival(s, r) && mayBelong(s, now, r)
+	}
+	if r := s.FindReport(now, showsRival); r != nil {
+		return r.Address
+	}
+	return ""
+}
