@@ -3,6 +3,7 @@ package discovery
 import (
 	"os"
 	"regexp"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,20 +14,35 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
-// The subtests in this file are named after the rules of the founding model. Each fails if the code lacks its rule.
+// The subtests in this file are named after the rules of the founding model. Each fails if the code lacks its rule. The
+// tables in package rules test the decisions alone. These subtests show that an instance also acts on the decisions.
+
+// rulesAboutFiles have no table test, since they say what a directory must contain.
+var rulesAboutFiles = []string{"never_runs_twice", "copy_is_refused", "boot_is_same", "unread_is_erased"}
 
 func TestEachRuleOfTheModelHasATest(t *testing.T) {
+	read := func(files ...string) (text string) {
+		for _, file := range files {
+			content, err := os.ReadFile(file)
+			require.NoError(t, err)
+			text += string(content)
+		}
+		return text
+	}
+	tables := read("rules/founding_test.go", "rules/resume_test.go", "rules/stays_listed_test.go")
 	for name, file := range map[string]string{"founding": "rules_test.go", "resumption": "resume_test.go"} {
-		model, err := os.ReadFile("../testing/spin/testdata/" + name + ".pml")
-		require.NoError(t, err)
-		tests, err := os.ReadFile(file)
-		require.NoError(t, err)
-		section := regexp.MustCompile(`(?s)/\* Rules.*/\* Assumptions`).FindString(string(model))
+		model := read("../testing/spin/testdata/" + name + ".pml")
+		tests := read(file)
+		section := regexp.MustCompile(`(?s)/\* Rules.*/\* Assumptions`).FindString(model)
 		rules := regexp.MustCompile(`bool (\w+);`).FindAllStringSubmatch(section, -1)
 		require.NotEmpty(t, rules)
 		for _, rule := range rules {
-			if !regexp.MustCompile(`runInBubble\(t, "` + rule[1] + `["/]`).Match(tests) {
+			if !regexp.MustCompile(`runInBubble\(t, "` + rule[1] + `["/]`).MatchString(tests) {
 				t.Errorf("%s has no subtest %s", file, rule[1])
+			}
+			hasRow := regexp.MustCompile(`\{"` + rule[1] + `["/]`).MatchString(tables)
+			if !hasRow && !slices.Contains(rulesAboutFiles, rule[1]) {
+				t.Errorf("no table in package rules has a row %s", rule[1])
 			}
 		}
 	}

@@ -1,0 +1,31 @@
+package rules
+
+import (
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
+)
+
+func TestFounder(t *testing.T) {
+	host2IsOlder := func(in *instance) {
+		in.settle(1, 2, 3)
+		in.from(2).Uptime = time.Hour
+	}
+	check(t, host2IsOlder, func(in *instance) string { return Founder(in.State, in.now) }, []row[string]{
+		{"a new process defers to an older process", nil, addr(2)},
+		{"both have started together", func(in *instance) { in.from(2).Uptime = in.now.Uptime + times.Settle }, addr(1)},
+		{"it has run for long enough", func(in *instance) { in.wait(timing.ProvenAge) }, addr(1)},
+		{"the older process cannot found", func(in *instance) { in.from(2).CannotFound = true }, addr(1)},
+		{"the older process is of release 6691710f", func(in *instance) { in.from(2).Clock = 0 }, addr(1)},
+		{"a silent instance may be able to", func(in *instance) {
+			in.Join = true
+			in.from(2).CannotFound = true
+		}, addr(3)},
+		{"an instance shares its answer", func(in *instance) { in.List.SharedBy = addr(3) }, addr(3)},
+		{"the shared answer is new", func(in *instance) {
+			in.answer(1, 2, 3, 4)
+			in.List.SharedBy = addr(3)
+		}, addr(2)},
+	})
+}

@@ -1,0 +1,40 @@
+package rules
+
+import (
+	"maps"
+	"slices"
+	"testing"
+	"time"
+)
+
+func TestReportShowsAnUnusableList(t *testing.T) {
+	isUnlisted := func(in *instance) bool { return OwnReport(in.State, in.now).Unlisted }
+	check(t, func(in *instance) { in.answer(1, 2) }, isUnlisted, []row[bool]{
+		{"the list names the instance", nil, false},
+		{"the list lacks the instance", func(in *instance) { in.answer(2) }, true},
+		{"the lookup fails", (*instance).failLookup, true},
+	})
+}
+
+func TestReportHasTheAgesOfTheMembers(t *testing.T) {
+	joinedLately := func(in *instance) {
+		in.wait(time.Hour - in.now.Uptime)
+		in.follow(clusterOf(1, 1, 1, 2))
+	}
+	ages := func(in *instance) (ages []time.Duration) {
+		sightings := OwnReport(in.State, in.now).Sightings
+		for _, id := range slices.Sorted(maps.Keys(sightings)) {
+			ages = append(ages, sightings[id].Age)
+		}
+		return ages
+	}
+	check(t, joinedLately, ages, []row[[]time.Duration]{
+		{"nobody needs them from an instance that has only a leader", nil, nil},
+		{"it has lost its leader", func(in *instance) { in.wait(time.Minute) }, []time.Duration{time.Minute, time.Minute}},
+		{"a member knows its own age", func(in *instance) { in.StartReplica(1) }, []time.Duration{time.Hour, 0}},
+		{"the age counts from a move", func(in *instance) {
+			in.SetAddress(in.now, addr(3))
+			in.StartReplica(1)
+		}, []time.Duration{0, 0}},
+	})
+}

@@ -1,0 +1,190 @@
+package rules
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/dir"
+	"github.com/quorumlock/quorumlock/internal/discovery/list"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
+)
+
+const noProof = "a new cluster may have replaced the old one"
+
+var recorded = clusterOf(1, 5, 1, 2, 3)
+
+// findRecord gives the instance the replica of a former process, whose list was hosts 1 to 3.
+func (in *instance) findRecord(gap time.Duration) {
+	in.BeginResuming(&dir.ReplicaRecord{
+		ID:         1,
+		Cluster:    recorded,
+		List:       listOf(1, 1, 2, 3).Digest,
+		LeaseClock: in.now.Lease - gap,
+		Clock:      in.now.Wall.Add(-gap).UnixMilli(),
+	})
+}
+
+func resumeObstacleOf(in *instance) string { return ResumeObstacle(in.State, in.now) }
+
+func TestProofByAWitness(t *testing.T) {
+	const gap = 7 * time.Minute
+	const gapWithDrift = 8 * time.Minute
+	host2IsAWitness := func(in *instance) {
+		in.findRecord(gap)
+		in.answer(1, 2, 3)
+		in.from(2).Cluster = recorded
+		in.message(2).Promise = &report.Promise{Instance: in.ID, Following: gapWithDrift + 1}
+	}
+	check(t, host2IsAWitness, resumeObstacleOf, []row[string]{
+		{"one witness is enough", nil, ""},
+		{"the witness leads the cluster", func(in *instance) { in.leads(2, recorded) }, ""},
+		{"witness_is_older", func(in *instance) { in.message(2).Promise.Following = gapWithDrift }, noProof},
+		{"witness_is_older/by the wall clock too", func(in *instance) { in.now.Wall = in.now.Wall.Add(time.Second) }, noProof},
+		{"witness_is_older/by the lease clock too", func(in *instance) { in.now.Lease += time.Second }, noProof},
+		{"quorum_is_no_proof", func(in *instance) {
+			in.leads(2, recorded)
+			in.message(2).Promise.Following = time.Minute
+		}, noProof},
+		{"promise_is_to_process", func(in *instance) { in.message(2).Promise.Instance = "its predecessor" }, noProof},
+		{"the witness's latest message has no promise", func(in *instance) {
+			in.deliver()
+			in.from(2).Cluster = recorded
+		}, noProof},
+		{"the witness is unlisted", func(in *instance) { in.answer(1, 3) }, noProof},
+		{"the witness follows another cluster", func(in *instance) { in.from(2).Cluster = proposedBy(2, 2) }, noProof},
+
+		// These obstacles come before any proof.
+		{"the instance is shutting down", func(in *instance) { in.Leaving = true }, "shutting down"},
+		{"its lookup fails", (*instance).failLookup, errLookup.Error()},
+		{"it was paused", func(in *instance) { in.Pause.ServesUntil = in.now.Lease }, "was paused"},
+		{"another listed cluster runs", func(in *instance) { in.leads(3, clusterOf(2, 1, 3)) }, "another cluster is running"},
+		{"an unlisted cluster runs", func(in *instance) { in.leads(9, clusterOf(2, 1, 9)) }, ""},
+	})
+}
+
+func TestProofByAShortGap(t *testing.T) {
+	allHavePromised := func(in *instance) {
+		in.findRecord(0)
+		in.answer(1, 2, 3)
+		in.message(2).Promise = &report.Promise{Instance: in.ID, ListIsComplete: true}
+		in.message(3).Promise = &report.Promise{Instance: in.ID, ListIsComplete: true}
+	}
+	hiddenMember := func(join, mayFound bool) func(*instance) {
+		return func(in *instance) {
+			in.Join = join
+			in.Sightings.AddRecorded(list.Member{Cluster: recorded, ID: 4, Address: addr(4), MayFound: mayFound})
+		}
+	}
+	check(t, allHavePromised, resumeObstacleOf, []row[string]{
+		{"the gap is just short enough", func(in *instance) { in.wait(times.ShortGap - 1) }, ""},
+		{"record_is_young", func(in *instance) { in.wait(times.ShortGap) }, noProof},
+		{"all_promise/an instance is silent", func(in *instance) { delete(in.inbox, 3) }, noProof},
+		{"all_promise/a report is no promise", func(in *instance) { in.message(3).Promise = nil }, noProof},
+		{"no_other_cluster", func(in *instance) { in.from(3).Cluster = proposedBy(2, 3) }, noProof},
+		{"lists_agree", func(in *instance) { in.from(3).List = "another" }, noProof},
+		{"members_are_gone/for the other instances", func(in *instance) { in.message(3).Promise.ListIsComplete = false }, noProof},
+		{"members_are_gone/for this instance", hiddenMember(false /* join */, false /* mayFound */), noProof},
+		{"members_are_gone/with Join", hiddenMember(true /* join */, true /* mayFound */), noProof},
+		{"the hidden member has Join too", hiddenMember(true /* join */, false /* mayFound */), ""},
+		{"a new list may be a sample", func(in *instance) { in.Resumption().List = "another" }, noProof},
+		{"a new list has settled", func(in *instance) {
+			in.Resumption().List = "another"
+			in.answerFor(times.Unit, 1, 2, 3)
+		}, ""},
+		{"a backup is to be restored", func(in *instance) { in.HasBackup = true }, noProof},
+	})
+}
+
+func TestPromiseTo(t *testing.T) {
+	promise := func(following time.Duration, listIsComplete bool) *report.Promise {
+		return &report.Promise{Instance: "restarted", Following: following, ListIsComplete: listIsComplete}
+	}
+	host2Resumes := func(in *instance) {
+		in.follow(recorded)
+		in.answerFor(time.Hour, 1, 2, 3)
+		in.promise(2, "restarted")
+		in.from(2).Resuming = true
+	}
+	rule := func(in *instance) *report.Promise { return PromiseTo(in.State, in.now, in.Peers[addr(2)]) }
+	check(t, host2Resumes, rule, []row[*report.Promise]{
+		{"it has followed throughout", nil, promise(time.Hour, true)},
+		{"the peer has resumed", func(in *instance) { in.from(2).Resuming = false }, nil},
+		{"witness_is_unbroken/by another cluster", func(in *instance) {
+			in.Accept(in.now, proposedBy(2, 3))
+			in.follow(recorded)
+		}, promise(0, true)},
+		{"witness_is_unbroken/by an answer that lacks it", func(in *instance) { in.answer(2, 3) }, promise(0, false)},
+		{"witness_is_unbroken/by a move", func(in *instance) { in.SetAddress(in.now, addr(3)) }, promise(0, true)},
+		{"witness_is_unbroken/by a pause", func(in *instance) { in.NotePause(in.now) }, promise(0, true)},
+		{"witness_is_unbroken/by a pause that it has not noted", func(in *instance) { in.Pause.ServesUntil = 0 }, nil},
+		{"without a cluster, a pause does not matter", func(in *instance) {
+			in.Abandon(in.now)
+			in.Pause.ServesUntil = 0
+		}, promise(0, true)},
+		{"members_are_gone", func(in *instance) { in.SetMembers(in.now, clusterOf(1, 6, 1, 2, 4)) }, promise(time.Hour, false)},
+		{"its backup is not needed", func(in *instance) { in.HasBackup = true }, promise(time.Hour, true)},
+		{"it has a backup to restore", func(in *instance) {
+			in.Abandon(in.now)
+			in.HasBackup = true
+		}, promise(0, false)},
+	})
+}
+
+func TestEndsResumption(t *testing.T) {
+	resuming := func(in *instance) {
+		in.findRecord(0)
+		in.from(2)
+	}
+	check(t, resuming, func(in *instance) bool { return EndsResumption(in.State, in.latest(2)) }, []row[bool]{
+		{"the sender knows nothing", nil, false},
+		{"the cluster was replaced", func(in *instance) { in.from(2).Replaced = recorded.ID }, true},
+		{"the replica was removed", func(in *instance) { in.from(2).Cluster = clusterOf(1, 6, 2, 3) }, true},
+		{"another replica was removed", func(in *instance) { in.from(2).Cluster = clusterOf(1, 6, 1, 2) }, false},
+		{"the sender is behind", func(in *instance) { in.from(2).Cluster = clusterOf(1, 4, 2, 3) }, false},
+		{"the instance has no replica to resume", (*instance).GiveUpResuming, false},
+	})
+}
+
+func TestReplicaToRecord(t *testing.T) {
+	describe := func(in *instance) string {
+		r := ReplicaToRecord(in.State, in.now)
+		if r == nil {
+			return ""
+		}
+		return fmt.Sprintf("it ran %v ago", (&state.Resumption{ReplicaRecord: r}).Gap(in.now))
+	}
+	accept := func(in *instance) { in.Accept(in.now, proposedBy(2, 2)) }
+	voter := func(in *instance) {
+		in.follow(recorded)
+		in.StartReplica(1)
+	}
+	check(t, voter, describe, []row[string]{
+		{"the replica runs", nil, "it ran 0s ago"},
+		{"cluster_has_run", func(in *instance) { in.found(proposedBy(2, 1)) }, ""},
+		{"accepting_erases", accept, ""},
+		{"accepting_stops/even if a late report brings the cluster back", func(in *instance) {
+			accept(in)
+			in.follow(recorded)
+		}, ""},
+		{"the replica was removed", func(in *instance) { in.SetMembers(in.now, clusterOf(1, 6, 2, 3)) }, ""},
+		{"the process was paused", func(in *instance) { in.Pause.ServesUntil = 0 }, ""},
+	})
+	check(t, func(in *instance) { in.findRecord(time.Minute) }, describe, []row[string]{
+		{"time_is_of_replica", func(in *instance) { in.wait(time.Minute) }, "it ran 2m0s ago"},
+		{"accepting_gives_up", accept, ""},
+	})
+}
+
+func TestResumeTargets(t *testing.T) {
+	resuming := func(in *instance) {
+		in.findRecord(0)
+		in.answer(1, 2, 4)
+	}
+	check(t, resuming, func(in *instance) []string { return ResumeTargets(in.State, in.now) }, []row[[]string]{
+		{"a short gap needs all listed instances", nil, addrs(1, 2, 4)},
+		{"later, it asks the members for a witness", func(in *instance) { in.wait(times.ShortGap) }, addrs(1, 2, 3)},
+		{"it has given up", (*instance).GiveUpResuming, nil},
+	})
+}

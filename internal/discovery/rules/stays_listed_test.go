@@ -1,0 +1,80 @@
+package rules
+
+import (
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/dir"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
+)
+
+const namespace = 7
+
+func hasTheOption(in *instance) {
+	in.StaysListed = true
+	in.NetNamespace = namespace
+	in.findRecord(time.Hour)
+}
+
+// inherit passes on the listing of a former process. Host 2 is listed, and has refused a connection.
+func (in *instance) inherit(listedFor time.Duration) {
+	in.InheritListing(&dir.Listing{NetNamespace: namespace, Since: in.Resumption().LeaseClock - listedFor})
+	in.answer(1, 2)
+	in.Resumption().ListedAt = in.now.Uptime
+	in.PeerAt(addr(2)).TriedAt = in.now.Uptime
+}
+
+func TestProofByStaysListed(t *testing.T) {
+	const noListing = "nothing shows that the address stayed listed"
+	check(t, hasTheOption, resumeObstacleOf, []row[string]{
+		{"it needs no witness", func(in *instance) { in.inherit(timing.MaxAnswerAge) }, ""},
+		{"listed_in_caches", func(in *instance) { in.inherit(timing.MaxAnswerAge - 1) }, "a cached answer may have lacked it"},
+		{"sandbox_is_same", func(in *instance) {
+			in.NetNamespace++
+			in.inherit(time.Hour)
+		}, noListing},
+		{"sandbox_is_same/and known", func(in *instance) {
+			in.NetNamespace = 0
+			in.inherit(time.Hour)
+		}, UnknownNamespace},
+		{"sandbox_is_of_replica", func(in *instance) { in.inherit(-time.Minute) }, noListing}, // a process in the gap began the listing
+		{"all_declare/this process", func(in *instance) {
+			in.StaysListed = false
+			in.inherit(time.Hour)
+		}, "StaysListed is not set"},
+		{"all_declare/the former process", func(in *instance) {
+			in.InheritListing(nil)
+			in.answer(1)
+		}, noListing},
+		{"an answer has lacked it before it read the record", func(in *instance) {
+			in.answer(2)
+			in.inherit(time.Hour)
+		}, noListing},
+	})
+}
+
+func TestSignsAgainstStaysListed(t *testing.T) {
+	hasTheProof := func(in *instance) {
+		hasTheOption(in)
+		in.inherit(time.Hour)
+	}
+	check(t, hasTheProof, resumeObstacleOf, []row[string]{
+		{"an answer has lacked it", func(in *instance) {
+			in.answer(2)
+			in.answer(1, 2)
+		}, "nothing shows"},
+		{"it has a backup", func(in *instance) { in.HasBackup = true }, "Options.Restore"},
+		{"another instance has a backup", func(in *instance) { in.from(2).WantsRestore = true }, "Options.Restore"},
+		{"an instance follows another cluster", func(in *instance) { in.from(2).Cluster = proposedBy(2, 2) }, "knows another cluster"},
+		{"an instance resumes another cluster", func(in *instance) { in.from(2).Recorded = "another" }, "knows another cluster"},
+		{"an instance resumes the same cluster", func(in *instance) { in.from(2).Recorded = recorded.ID }, ""},
+		{"an instance knows no cluster", func(in *instance) { in.from(2) }, ""},
+		{"unlisted instances do not count", func(in *instance) {
+			in.from(9).WantsRestore = true
+			in.from(9).Recorded = "another"
+		}, ""},
+		{"an address was not tried", func(in *instance) { in.answerFor(times.Response-1, 1, 3) }, "no time to answer"},
+		{"the first exchange is under way", func(in *instance) { in.PeerAt(addr(2)).TriedAt = 0 }, "no time to answer"},
+		{"a dead machine has had its time", func(in *instance) { in.answerFor(times.Response, 1, 3) }, ""},
+	})
+}
