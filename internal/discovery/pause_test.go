@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
+	"github.com/quorumlock/quorumlock/internal/link"
 )
 
 // checkPause reports whether the instance may serve after a check.
@@ -68,5 +69,19 @@ func TestIsolatedVoter(t *testing.T) {
 		require.False(t, in.checkPause())
 		in.ask(2)
 		require.True(t, in.checkPause())
+	})
+}
+
+func TestOpenLinkFailsAfterAPause(t *testing.T) {
+	runInBubble(t, "before any check", func(t *testing.T, f *fixture) {
+		in := f.open(1)
+		in.settle(1)
+		clientEnd, replicaEnd := link.Pipe()
+		defer clientEnd.Close()
+		guarded := in.requireFounds().cfg.GuardLink(replicaEnd)
+		require.True(t, in.checkPause())
+		require.NoError(t, guarded.Send([]byte("a lease")))
+		time.Sleep(in.times.MaxPause)
+		require.ErrorIs(t, guarded.Send([]byte("a lease")), errPaused)
 	})
 }

@@ -390,6 +390,13 @@ func TestRulesOfErasingWithStaysListed(t *testing.T) {
 			require.False(t, a.restart(0).resumes(1, 3))
 		})
 	}
+	runInBubble(t, "accepting_erases/if only the former process had the option", func(t *testing.T, f *fixture) {
+		a := newRestartable(f, staysListed)
+		a.staysListed = false
+		require.NoError(t, a.restart(time.Hour).recorder.file.Break())
+		a.settle(1, 2)
+		require.ErrorContains(t, a.offer(proposedBy(2, 2), a.report()), "could still be resumed")
+	})
 	runInBubble(t, "accepting_erases/however late", func(t *testing.T, f *fixture) {
 		a := newRestartable(f, staysListed)
 		require.NoError(t, a.recorder.file.Break())
