@@ -139,7 +139,10 @@ func (in *Instance) yieldLocked(now state.Time, r *report.Report) {
 func (in *Instance) noteRivalHostLocked(now state.Time, r *report.Report) {
 	switch s := in.state; {
 	case rules.IsRivalHost(s, now, r):
-		s.RivalHosts.Add(r.Address, now.Uptime-r.Uptime)
+		isNews := s.RivalHosts.Add(r.Address, now.Uptime-r.Uptime)
+		if isNews {
+			in.Changed.Notify() // recordLoop passes the sender on to the next process
+		}
 	case r.Follows(s.Cluster()): // the sightings have its replica
 		delete(s.RivalHosts, r.Address)
 	}

@@ -123,6 +123,15 @@ func TestRivalThatFallsSilentIsNotForgotten(t *testing.T) {
 		a.answer(1)
 		a.requireFounds()
 	})
+	runInBubble(t, "even by the next process", func(t *testing.T, f *fixture) {
+		a := newRestartable(f)
+		a.Go(a.recordLoop)
+		synctest.Wait()
+		a.hear(leaderReport(clusterOf(2, 1, 4), 4))
+		time.Sleep(2 * timing.RecordPause)
+		a.restart(time.Second).settle(1)
+		a.requireWaits("may have restarted")
+	})
 	runInBubble(t, "unless it is of another deployment", func(t *testing.T, f *fixture) {
 		hearRival(f, 1).requireFounds()
 	})

@@ -2,7 +2,6 @@ package discovery
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"time"
 
@@ -15,9 +14,11 @@ import (
 
 // knownMembersLocked returns the members and promises to record, or nil if there are none.
 func (in *Instance) knownMembersLocked() *dir.KnownMembers {
-	promises := maps.Clone(in.state.Promises)
-	for address, at := range in.state.FormerPromises {
-		promises.Add(address, at)
+	promises := make(list.Promises)
+	for _, some := range []list.Promises{in.state.Promises, in.state.FormerPromises, in.state.RivalHosts} {
+		for address, at := range some {
+			promises.Add(address, at)
+		}
 	}
 	promises.DropExpired(in.state.List)
 	if len(in.state.Sightings) == 0 && len(promises) == 0 {

@@ -14,10 +14,12 @@ import (
 type Promises map[string]time.Duration
 
 // Add notes a promise, unless a later promise was made to the same address.
-func (all Promises) Add(address string, at time.Duration) {
-	if latest, ok := all[address]; !ok || at > latest {
-		all[address] = at
+func (all Promises) Add(address string, at time.Duration) (wasAdded bool) {
+	if latest, ok := all[address]; ok && at <= latest {
+		return false
 	}
+	all[address] = at
+	return true
 }
 
 // hasExpired reports whether l is too late to break a promise from the given time, even if l is from a cache.
