@@ -2,8 +2,13 @@
 // the discovery list, exchanges reports with the other instances, founds a cluster when there is none, and starts and stops
 // the hosted replica. The program's locks go through a client, for which this package supplies the route.
 //
+// An [Instance] runs the loops and does the I/O. For each event it asks a rule, makes the transition that the rule allows,
+// and then calls applyStateLocked. The method accept is a short example.
+//
 // These parts can be read and tested without an instance:
 //
+//   - Package state has the phase, the transitions, and what an instance knows.
+//   - Package rules has the decisions that prevent a second cluster.
 //   - Package report has the messages between instances.
 //   - Package list keeps the answers of Discover, and tells what they prove.
 //   - Package dir manages an instance's directory, and its record for the next process.
