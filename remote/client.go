@@ -89,10 +89,8 @@ func connectOver(ctx context.Context, o Options, dial dialFunc, base quorumlock.
 	if err != nil {
 		return nil, err
 	}
-	// Locks whose names begin with "fast/" are partitioned into slots, each served by one replica. slotDialer opens the
-	// extra links to those replicas.
-	linkDialer, slotDialer := newDialer(urls, o.TLS, o.Token), newDialer(urls, o.TLS, o.Token)
-	linkDialer.dialTCP, slotDialer.dialTCP = dial, dial
+	linkDialer := newDialer(urls, o.TLS, o.Token)
+	linkDialer.dialTCP = dial
 	base.Owner, base.SessionTTL, base.Logger = o.Owner, o.SessionTTL, o.Logger
 	base.OnJeopardy, base.Quotas, base.Tracer = o.OnJeopardy, o.Quotas, o.Tracer
 	// openClient may call the function twice. Earlier versions treated a trailing newline as part of the identity, so
@@ -100,8 +98,10 @@ func connectOver(ctx context.Context, o Options, dial dialFunc, base quorumlock.
 	// without the newline, starting at the address that has just worked.
 	node, err := id.openClient(ctx, func(clientIdentity *link.Identity) (*quorumlock.Node, error) {
 		linkDialer.repeatLastAddress()
-		node, err := link.Connect(ctx, new(base),
-			link.Route{Dial: linkDialer.dial, DialSlot: slotDialer.dial, Addresses: linkDialer.addressCount, Cluster: o.Cluster, Identity: clientIdentity})
+		route := linkDialer.route()
+		route.Cluster = o.Cluster
+		route.Identity = clientIdentity
+		node, err := link.Connect(ctx, new(base), route)
 		if err != nil {
 			return nil, err
 		}

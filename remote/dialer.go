@@ -50,6 +50,24 @@ func newDialer(urls []*url.URL, conf *tls.Config, token func(context.Context) (s
 	return d
 }
 
+// route returns a route whose main link uses d. Locks whose names begin with "fast/" are partitioned into slots, and
+// the links to those slots use other dialers.
+func (d *dialer) route() link.Route {
+	newDialSlot := func() link.Dial { return d.fork().dial }
+	return link.Route{Dial: d.dial, DialSlot: newDialSlot(), NewDialSlot: newDialSlot, Addresses: d.addressCount}
+}
+
+// fork returns a dialer that tries the same addresses in an order of its own.
+func (d *dialer) fork() *dialer {
+	forked := newDialer(nil, d.tls, d.token)
+	forked.lookup = d.lookup
+	forked.dialTCP = d.dialTCP
+	for _, i := range rand.Perm(len(d.urls)) {
+		forked.urls = append(forked.urls, d.urls[i])
+	}
+	return forked
+}
+
 // addressCount returns the number of dials needed to try every address.
 func (d *dialer) addressCount() int {
 	d.mu.Lock()

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -17,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1/quorumlockv1connect"
@@ -50,6 +52,32 @@ func TestDialersSpread(t *testing.T) {
 			afterA[order[slices.Index(order, "a:http")+1]]++
 		}
 		require.Len(t, afterA, 4, replicas)
+	}
+}
+
+// With as many slots as addresses, a shared rotation would give each slot the same address on every turn.
+func TestEachSlotTriesEveryAddress(t *testing.T) {
+	urls, err := parseReplicas([]string{"a,b,c"}, nil)
+	require.NoError(t, err)
+	dialed := make(chan string, 1)
+	d := newDialer(urls, nil, nil)
+	d.lookup = func(_ context.Context, host string) ([]string, error) { return []string{host}, nil }
+	d.dialTCP = func(_ context.Context, _, address string) (net.Conn, error) {
+		dialed <- address
+		return nil, errors.New("refused")
+	}
+	route := d.route()
+	slots := []link.Dial{route.NewDialSlot(), route.NewDialSlot(), route.NewDialSlot()}
+	tried := make([][]string, len(slots))
+	for range route.Addresses() {
+		for slot, dial := range slots {
+			_, err := dial(t.Context())
+			require.ErrorContains(t, err, "refused")
+			tried[slot] = append(tried[slot], <-dialed)
+		}
+	}
+	for _, addresses := range tried {
+		require.ElementsMatch(t, []string{"a:http", "b:http", "c:http"}, addresses)
 	}
 }
 

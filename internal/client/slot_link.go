@@ -60,7 +60,7 @@ func (d *slotDialer) dial(ctx context.Context) (_ link.Stream, err error) {
 	if l.sharedConn != nil {
 		const blockWhenCongested = false // Send queues the frame instead
 		l.Stream, err = l.sharedConn.Open(blockWhenCongested)
-	} else if l.Stream, err = c.cluster.dialForFastTier(ctx); err == nil {
+	} else if l.Stream, err = c.router.dialerOf(hello.Slot)(ctx); err == nil {
 		l.Stream = newOutbox(l.Stream) // the same stream, with a queue so that Send never blocks
 	}
 	if err != nil {

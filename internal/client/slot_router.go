@@ -74,6 +74,7 @@ type slotRoute struct {
 	timedOutConn *muxConn      // connection on which the last link timed out, or nil
 	silentConn   *muxConn      // like timedOutConn, but kept after the next welcome, so that no reroute returns to it
 	lastReroute  time.Duration // uptime of the latest scheduled reroute; 0 if none
+	dial         link.Dial     // see dialerOf; nil until its first use
 }
 
 // add makes a connection available for links to slots. The caller must read from it, and close the returned muxConn
@@ -134,6 +135,22 @@ func (sr *slotRouter) choose(d *slotDialer) *muxConn {
 		return sr.conns[open]
 	}
 	return chosen
+}
+
+// dialerOf returns the function with which a link to a slot dials a connection of its own. MaxFaultyAttempts holds
+// only if no other slot takes turns in the same rotation of addresses.
+func (sr *slotRouter) dialerOf(slot int) link.Dial {
+	cluster := sr.client.cluster
+	if cluster.dialer.NewDialSlot == nil {
+		return cluster.dialForFastTier
+	}
+	sr.mu.Lock()
+	defer sr.mu.Unlock()
+	r := &sr.routes[slot]
+	if r.dial == nil {
+		r.dial = cluster.dialer.NewDialSlot()
+	}
+	return r.dial
 }
 
 // chooseForOpen returns the connection for a SlotOpen, or nil if the best one does not take it or has failed.

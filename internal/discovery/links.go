@@ -20,7 +20,13 @@ const maxClients = math.MaxInt32
 // Route returns the route of this instance's client. It leads only to voters of the cluster that the instance follows,
 // and its links close when the instance gives that cluster up.
 func (in *Instance) Route() link.Route {
-	return link.Route{Dial: newLinkDialer(in).dial, DialSlot: newLinkDialer(in).dial, Addresses: func() int { return max(int(in.numVoters.Load()), 1) }}
+	newDial := func() link.Dial { return newLinkDialer(in).dial }
+	return link.Route{
+		Dial:        newDial(),
+		DialSlot:    newDial(),
+		NewDialSlot: newDial,
+		Addresses:   func() int { return max(int(in.numVoters.Load()), 1) },
+	}
 }
 
 // A linkDialer dials the voters in turn. Instance.mu guards it.

@@ -37,6 +37,10 @@ type Route struct {
 	// DialSlot is like Dial, for links to slots (shards) of the in-memory fast tier. It rotates through the addresses
 	// separately, so that Dial skips none.
 	DialSlot Dial
+	// NewDialSlot returns a function like DialSlot that has a rotation of its own. It must not block. Slots reconnect at
+	// the same time, so in a shared rotation one slot may get a faulty replica on each of its turns. If NewDialSlot is
+	// nil, the slots share DialSlot.
+	NewDialSlot func() Dial
 	// Addresses returns the number of addresses, which is how many consecutive Dial calls it takes to try them all.
 	Addresses func() int
 	Cluster   string    // the name that the cluster must have; "" for any

@@ -27,7 +27,7 @@ type client struct {
 	replaced bool // another life has connected with its identity; the world's mutex guards it
 
 	mu    sync.Mutex // held while it dials
-	turns [2]int     // of links to replicas, and to slots
+	turns []int      // by rotation: Dial, DialSlot, and each result of NewDialSlot
 }
 
 // equipLinks makes the links of Go clients, with the options that a handler would have.
@@ -81,7 +81,7 @@ func (w *world) refusedForLevel(err error) bool {
 
 func (w *world) newClient(p *process) *life {
 	l := w.newLife(p)
-	l.client = &client{way: w.links.NewRoute(), turns: [2]int{l.dice.IntN(60), l.dice.IntN(60)}}
+	l.client = &client{way: w.links.NewRoute(), turns: []int{l.dice.IntN(60), l.dice.IntN(60)}}
 	return l
 }
 
@@ -107,9 +107,10 @@ func (w *world) connect(l *life, patience time.Duration) error {
 	var o quorumlock.Options
 	w.equip(&o, l)
 	route := link.Route{
-		Dial:      func(ctx context.Context) (link.Stream, error) { return w.dial(ctx, l, 0) },
-		DialSlot:  func(ctx context.Context) (link.Stream, error) { return w.dial(ctx, l, 1) },
-		Addresses: func() int { return len(w.addressesOf(l)) },
+		Dial:        func(ctx context.Context) (link.Stream, error) { return w.dial(ctx, l, 0) },
+		DialSlot:    func(ctx context.Context) (link.Stream, error) { return w.dial(ctx, l, 1) },
+		NewDialSlot: func() link.Dial { return w.newRotation(l) },
+		Addresses:   func() int { return len(w.addressesOf(l)) },
 	}
 	if !w.has(recreate) && !w.has(restore) && l.dice.chance(.3) { // else the name may change
 		route.Cluster = read(w, &w.cluster).name
@@ -148,6 +149,16 @@ func (w *world) addressesOf(l *life) (addresses []uint64) {
 		addresses = append(addresses, 0, 0)
 	}
 	return addresses
+}
+
+// newRotation returns a function that tries the client's addresses in turn, whatever else the client dials.
+func (w *world) newRotation(l *life) link.Dial {
+	c := l.client
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	rotation := len(c.turns)
+	c.turns = append(c.turns, newDice(w.Seed, fmt.Sprint(l.Name, " rotation ", rotation)).IntN(60))
+	return func(ctx context.Context) (link.Stream, error) { return w.dial(ctx, l, rotation) }
 }
 
 // dial tries the client's addresses in turn.

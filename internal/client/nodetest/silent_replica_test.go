@@ -57,16 +57,22 @@ func inIdleCluster(t *testing.T, latency time.Duration, test func(t *testing.T, 
 
 // connect returns a client that begins at one replica, and can reach all. wrap may be nil.
 func (c *idleCluster) connect(at uint64, o quorumlock.Options, wrap func(link.Stream) link.Stream) (*quorumlock.Node, *lab.Route) {
-	way := c.links.NewRoute(at, at%5+1, (at+1)%5+1, (at+2)%5+1, (at+3)%5+1)
-	client, err := simtest.ConnectClient(simtest.Soon(c.t), o, link.Route{
-		Addresses: func() int { return 5 },
-		Dial: func(ctx context.Context) (link.Stream, error) {
-			s, err := way.Dial(ctx)
+	addresses := []uint64{at, at%5 + 1, (at+1)%5 + 1, (at+2)%5 + 1, (at+3)%5 + 1}
+	way := c.links.NewRoute(slices.Clone(addresses)...)
+	wrapped := func(dial link.Dial) link.Dial {
+		return func(ctx context.Context) (link.Stream, error) {
+			s, err := dial(ctx)
 			if err == nil && wrap != nil {
 				s = wrap(s)
 			}
 			return s, err
-		},
+		}
+	}
+	client, err := simtest.ConnectClient(simtest.Soon(c.t), o, link.Route{
+		Addresses: func() int { return len(addresses) },
+		Dial:      wrapped(way.Dial),
+		// Each slot begins at the replica that the client is leaving, which is the worst order.
+		NewDialSlot: func() link.Dial { return wrapped(way.NewDial(addresses...)) },
 	})
 	require.NoError(c.t, err)
 	c.t.Cleanup(func() {
@@ -183,6 +189,40 @@ func TestFrozenOwnerCostsNoLockInOtherSlots(t *testing.T) {
 				for _, h := range holds {
 					require.Equal(t, c.owners[shard.SlotOf(h.Name())] == frozen, errors.Is(h.Err(), quorumlock.ErrLost), "%s: %v", h.Name(), h.Err())
 				}
+			})
+		})
+	}
+}
+
+// A replica's port for clients falls silent, so all slots reconnect at once. Their owners stay healthy.
+func TestEachSlotGetsPastSilentRelays(t *testing.T) {
+	for _, silent := range [][]uint64{{1}, {1, 2}} {
+		t.Run(fmt.Sprint(len(silent), " of 5"), func(t *testing.T) {
+			inIdleCluster(t, 0, func(t *testing.T, c *idleCluster) {
+				way := c.links.NewRoute(1, 2, 3, 4, 5)
+				defer way.Cut()
+				var rotations atomic.Int32
+				client, err := simtest.ConnectClient(simtest.Soon(t), quorumlock.Options{}, link.Route{
+					Addresses: func() int { return 5 },
+					Dial:      way.Dial,
+					// This is what a slot sees of a shared rotation if other slots take all the good turns.
+					DialSlot: way.NewDial(silent...),
+					NewDialSlot: func() link.Dial {
+						rotations.Add(1)
+						return way.NewDial(1, 2, 3, 4, 5)
+					},
+				})
+				require.NoError(t, err)
+				defer client.Close()
+				holds := holdInEachSlot(t, client)
+				for _, id := range silent {
+					c.links.SetPaused(id, true)
+				}
+				simtest.Elapse(12 * quorumlock.DefaultElectionTimeout)
+				for _, h := range holds {
+					require.NoError(t, h.Err())
+				}
+				require.EqualValues(t, shard.Slots, rotations.Load())
 			})
 		})
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/link"
@@ -98,6 +99,21 @@ func (r *Route) Dial(context.Context) (link.Stream, error) {
 	replica := r.reachable[0]
 	r.reachable = append(r.reachable[1:], replica)
 	l.mu.Unlock()
+	return r.dialReplica(replica)
+}
+
+// NewDial returns a function like Dial that has a rotation of its own, through the given replicas. It ignores
+// SetReachable.
+func (r *Route) NewDial(replicas ...uint64) link.Dial {
+	var dials atomic.Uint64
+	return func(context.Context) (link.Stream, error) {
+		turn := dials.Add(1) - 1
+		return r.dialReplica(replicas[turn%uint64(len(replicas))])
+	}
+}
+
+func (r *Route) dialReplica(replica uint64) (link.Stream, error) {
+	l := r.l
 	node := l.node(replica)
 	if node == nil {
 		return nil, errors.New("lab: connection refused")
