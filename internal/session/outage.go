@@ -70,17 +70,24 @@ func (g *Group) hasLostContact() bool {
 	if m.backend.InContact(g.Index) {
 		return false
 	}
+	if g.mayBeHandingOver() {
+		return false
+	}
+	return !m.backend.InContact(g.Index) // the handover may have ended since the first check
+}
+
+// mayBeHandingOver reports whether a recent change of the leader or the link explains a lack of contact.
+func (g *Group) mayBeHandingOver() bool {
+	m := g.manager
 	if m.handoverTime == 0 || m.outage.Load() != nil {
-		return true
+		return false
 	}
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	if g.leader == 0 {
-		isChangingLeader := m.Uptime() < g.nextLeaderDue
-		return !isChangingLeader
+		return m.Uptime() < g.nextLeaderDue
 	}
-	isReplacingLink := m.backend.ReconnectedSince(m.LeaseClock() - m.handoverTime)
-	return !isReplacingLink
+	return m.backend.ReconnectedSince(m.LeaseClock() - m.handoverTime)
 }
 
 // HasLostContact reports whether any group is out of contact with a quorum, for longer than a handover explains.
