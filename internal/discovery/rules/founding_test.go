@@ -66,6 +66,7 @@ func TestDecideFounding(t *testing.T) {
 			in.from(2).CannotFound = true
 		}, notItsTurn},
 		{"another instance is the founder", func(in *instance) { in.HostAfter = time.Hour }, notItsTurn},
+		{"its list lacks it", func(in *instance) { in.settle(2) }, notItsTurn},
 		{"it has a leader", func(in *instance) { in.follow(clusterOf(1, 1, 2)) }, notItsTurn},
 		{"it is proposing", func(in *instance) { in.Propose(in.now, proposedBy(1, 1)) }, notItsTurn},
 	})

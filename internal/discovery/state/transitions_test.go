@@ -181,3 +181,32 @@ func TestMoveKeepsTheClusterOfAnotherFounder(t *testing.T) {
 	require.Equal(t, Starting, s.Phase())
 	require.Equal(t, reporttest.Addrs(3), s.Sightings.Addresses())
 }
+
+func TestMoveLeavesNothingAtTheOldAddress(t *testing.T) {
+	s := inPhase(Starting)
+	s.Listing = new(dir.Listing)
+	s.SetAddress(now, addr(9))
+	require.Nil(t, s.Listing)
+	require.NotContains(t, s.Sightings.Addresses(), addr(1), "its cluster never ran")
+}
+
+func TestFounderReportsItsVoterWhileItProposes(t *testing.T) {
+	s := inPhase(Proposing)
+	require.Equal(t, &report.ReplicaState{ID: report.FounderID}, s.ReplicaState(now))
+	s.StopFounding()
+	require.Nil(t, s.ReplicaState(now))
+}
+
+func TestStalledReplicaReportsNoQuorum(t *testing.T) {
+	s := inPhase(Established)
+	s.UpdateReplica(now, s.Replica(), report.RaftState{Quorum: true})
+	require.True(t, s.ReplicaState(Time{Uptime: now.Uptime + times.Unreachable}).Quorum)
+	require.False(t, s.ReplicaState(Time{Uptime: now.Uptime + times.Unreachable + 1}).Quorum)
+}
+
+func TestReplicaMayReportWhileItStops(t *testing.T) {
+	s := inPhase(Established)
+	s.Abandon(now)
+	s.UpdateReplica(now, s.Replica(), leaderReport(own, 1).Replica.RaftState)
+	require.Nil(t, s.ReplicaState(now))
+}
