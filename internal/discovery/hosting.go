@@ -175,6 +175,7 @@ func (in *Instance) watch(h *hosted, r Replica) error {
 		} else if led == nil || lacksTokens || isSummaryOld {
 			status, _ := r.Status()
 			led = report.Summarize(status)
+			led.SlotToken = r.LowestSlotToken() // after Status, so that an owner that it misses begins above the counters
 			summaryAt = in.Uptime()
 		}
 		in.updateState(h, view, led)

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"io"
 
+	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/cluster/members"
@@ -19,6 +20,8 @@ type Replica interface {
 	RaftState() report.RaftState
 	// Status leaves out the warnings about health and CPU starvation, which the instance's own node adds.
 	Status() (locktype.Status, health.Report)
+	// LowestSlotToken returns the value for report.Summary.SlotToken.
+	LowestSlotToken() fencing.Token
 	// Voters returns the health of each voter.
 	Voters() []locktype.ReplicaHealth
 	// ClientNumbers returns the numbers of the clients, by their keys.

@@ -102,6 +102,26 @@ func (o *ownedSlot) reserveInitialTokens(ctx context.Context) error {
 	return o.reserve(ctx, o.tokens.ceiling)
 }
 
+// LowestBaseToken returns the lowest token of any ownership lock in this replica's copy of the log, or zero if no slot
+// has an owner. The slots grant only higher tokens. The strict counters give no such bound, since they are at the ceilings.
+func (rt *ReplicaTier) LowestBaseToken() (lowest fencing.Token) {
+	for slot := range shard.Slots {
+		name := shard.SlotName(slot)
+		rt.replica.GroupOf(name).Machine.View(func(state lockfsm.View) {
+			l := state.Queue(name)
+			if l == nil {
+				return
+			}
+			for c := range l.Holders() {
+				if lowest.IsZero() || c.Token < lowest {
+					lowest = c.Token
+				}
+			}
+		})
+	}
+	return lowest
+}
+
 // initTokens makes a new owner's table continue from the first reserved token.
 func (o *ownedSlot) initTokens(fsm *machine.Machine) {
 	fsm.Update(func() {

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/client"
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/cluster/members"
@@ -45,6 +46,7 @@ func (h *hostedReplica) RaftState() report.RaftState {
 
 func (h *hostedReplica) Status() (locktype.Status, health.Report) { return h.node.roleStatus() }
 func (h *hostedReplica) Voters() []locktype.ReplicaHealth         { return h.Monitor.Voters() }
+func (h *hostedReplica) LowestSlotToken() fencing.Token           { return h.fast.LowestBaseToken() }
 func (h *hostedReplica) Roster() *members.Roster                  { return h.Replica.Roster }
 func (h *hostedReplica) SetNewcomers(ids []uint64)                { h.Monitor.Newcomers.Set(ids) }
 func (h *hostedReplica) Drain(ctx context.Context) error          { return h.leave(ctx, h.fast.Drain) }

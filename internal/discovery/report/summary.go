@@ -17,6 +17,10 @@ type Summary struct {
 	Health    locktype.Health        `json:"health"` // without the errors of its replicas
 	Errors    map[uint64]string      `json:"errors,omitempty"`
 	Groups    []locktype.GroupStatus `json:"groups"`
+
+	// SlotToken is the lowest token from which a slot of the fast tier continues. It is zero if no slot has an owner.
+	// Releases up to 21f55865 omit it.
+	SlotToken fencing.Token `json:"slot_token,omitzero"`
 }
 
 // HealthWithErrors returns a copy of the health, with its errors.
@@ -32,12 +36,17 @@ func (s *Summary) HealthWithErrors() locktype.Health {
 	return h
 }
 
-// LowestToken returns the lowest counter of any group. It is zero if s is nil, or the grace period is not over.
+// LowestToken returns the lowest token from which a group or a slot continues. It is zero if s is nil, or the grace
+// period is not over.
 func (s *Summary) LowestToken() fencing.Token {
 	if s == nil || len(s.Groups) == 0 {
 		return 0
 	}
-	return slices.MinFunc(s.Groups, func(a, b locktype.GroupStatus) int { return cmp.Compare(a.Token, b.Token) }).Token
+	counter := slices.MinFunc(s.Groups, func(a, b locktype.GroupStatus) int { return cmp.Compare(a.Token, b.Token) }).Token
+	if s.SlotToken.IsZero() {
+		return counter
+	}
+	return min(counter, s.SlotToken)
 }
 
 // Summarize returns the summary of a leader's status, which the caller must no longer use.

@@ -5,6 +5,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
 // An Adoption is what an instance does about the cluster in another instance's report.
@@ -79,13 +80,14 @@ func mayMerge(s *state.State, r *report.Report) bool {
 	return listEachOther
 }
 
-// hasLowerTokens reports whether the cluster in r grants tokens below one that the instance has seen in another.
-// Only a leader's report tells.
+// hasLowerTokens reports whether the cluster in r may grant tokens below those of another cluster that the instance
+// has followed. Only a leader's report tells.
 func hasLowerTokens(s *state.State, r *report.Report) (isLower, isKnown bool) {
 	knowsOtherToken := !s.Observed.Token.IsZero() && !s.Observed.TokenOf.Is(r.Cluster)
 	if s.Join || !r.ChecksRivals() || !knowsOtherToken {
 		return false, true
 	}
 	lowest := r.Replica.Summary.LowestToken()
-	return lowest < s.Observed.Token, !lowest.IsZero()
+	highestUsed := s.Observed.Token + wire.TokensPerCachedLock // a lingering hold uses tokens above the counter
+	return lowest < highestUsed, !lowest.IsZero()
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -116,12 +117,13 @@ func summaryWith(token fencing.Token) *report.Summary {
 
 func TestTokensMustNotFall(t *testing.T) {
 	const seen = 1000
+	const highestUsed = seen + wire.TokensPerCachedLock // by a lingering hold
 	otherHasLowerTokens := func(in *instance) {
 		establishedBesideALaterCluster(in)
 		own := leaderReport(in.Cluster(), 2)
 		own.Replica.Summary = summaryWith(seen)
 		in.Learn(in.now, own)
-		in.from(3).Replica.Summary = summaryWith(seen - 1)
+		in.from(3).Replica.Summary = summaryWith(highestUsed - 1)
 	}
 	check(t, otherHasLowerTokens, adoptionOf, []row[Adoption]{
 		{"the other cluster would win as the later cluster", func(in *instance) { in.from(3).List = "another" }, ReportAsReplaced},
@@ -130,7 +132,11 @@ func TestTokensMustNotFall(t *testing.T) {
 			in.wait(times.Stuck)
 			in.from(3).List = "another"
 		}, Ignore},
-		{"the tokens have caught up", func(in *instance) { in.from(3).Replica.Summary = summaryWith(seen) }, Adopt},
+		{"the tokens have caught up", func(in *instance) { in.from(3).Replica.Summary = summaryWith(highestUsed) }, Adopt},
+		{"only a slot has lower tokens", func(in *instance) {
+			in.from(3).Replica.Summary = summaryWith(highestUsed)
+			in.from(3).Replica.Summary.SlotToken = seen
+		}, ReportAsReplaced},
 		{"the sender is no leader", func(in *instance) { in.from(3).Replica.Summary = nil }, Ignore},
 		{"the instance has Join", func(in *instance) { in.Join = true }, Adopt},
 		{"the sender is of release 6691710f", func(in *instance) { in.from(3).Clock = 0 }, Adopt},

@@ -62,7 +62,7 @@ var mayImport = map[string][]string{
 	"internal/discovery/dir":     {"internal/discovery/report", "internal/discovery/timing", "internal/engine/datadir", "internal/pkg/errs"},
 	"internal/discovery/list":    {"internal/cluster/health", "internal/discovery/report", "internal/discovery/timing", "internal/engine/peer", "internal/pkg/hostport"},
 	"internal/discovery/state":   {"fencing", "internal/discovery/dir", "internal/discovery/list", "internal/discovery/plan", "internal/discovery/report", "internal/discovery/timing", "internal/engine/raft", "internal/pkg/errs", "internal/pkg/limits"},
-	"internal/discovery/rules":   {"internal/cluster/health", "internal/discovery/...", "internal/engine/peer", "internal/engine/raft"},
+	"internal/discovery/rules":   {"internal/cluster/health", "internal/discovery/...", "internal/engine/peer", "internal/engine/raft", "internal/state/wire"},
 	"internal/forward":           role("internal/discovery/report", "internal/discovery/timing", "internal/engine/peer", "internal/link", "internal/session"),
 	"internal/discovery":         role("internal/discovery/...", "internal/forward", "internal/cluster/backup", "internal/cluster/health", "internal/cluster/members", "internal/engine/...", "internal/link"),
 	"internal/node":              role("internal/discovery", "internal/discovery/report", "internal/discovery/timing", "internal/forward", "internal/lockservice", "internal/server/tenant", "internal/fast", "internal/client", "internal/server", "internal/session", "internal/session/quota", "internal/protocol", "internal/cluster/...", "internal/engine/...", "internal/holdctx", "internal/link"),
