@@ -18,7 +18,7 @@ import (
 // tables in package rules test the decisions alone. These subtests show that an instance also acts on the decisions.
 
 // rulesAboutFiles have no table test, since they say what a directory must contain.
-var rulesAboutFiles = []string{"never_runs_twice", "copy_is_refused", "boot_is_same", "unread_is_erased"}
+var rulesAboutFiles = []string{"accepting_erases", "never_runs_twice", "copy_is_refused", "boot_is_same", "unread_is_erased"}
 
 func TestEachRuleOfTheModelHasATest(t *testing.T) {
 	read := func(files ...string) (text string) {

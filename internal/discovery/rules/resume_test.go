@@ -163,7 +163,7 @@ func TestReplicaToRecord(t *testing.T) {
 	check(t, voter, describe, []row[string]{
 		{"the replica runs", nil, "it ran 0s ago"},
 		{"cluster_has_run", func(in *instance) { in.found(proposedBy(2, 1)) }, ""},
-		{"accepting_erases", accept, ""},
+		{"it has accepted a proposal", accept, ""},
 		{"accepting_stops/even if a late report brings the cluster back", func(in *instance) {
 			accept(in)
 			in.follow(recorded)
