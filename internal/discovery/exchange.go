@@ -167,7 +167,7 @@ func (in *Instance) observe(m *report.Message) {
 		in.maybeAdoptLocked(now, r)
 		in.learnLocked(now, r, m.ListsYou)
 	}
-	in.noteRivalHostLocked(now, r)
+	in.noteRecentHostLocked(now, r)
 }
 
 // affectsPlan reports whether the leader might act differently on one of two reports from an address.

@@ -135,15 +135,17 @@ func (in *Instance) yieldLocked(now state.Time, r *report.Report) {
 	in.applyStateLocked()
 }
 
-// noteRivalHostLocked remembers the sender of r while it runs a replica of a rival.
-func (in *Instance) noteRivalHostLocked(now state.Time, r *report.Report) {
-	switch s := in.state; {
-	case rules.IsRivalHost(s, now, r):
-		isNews := s.RivalHosts.Add(r.Address, now.Uptime-r.Uptime)
+// noteRecentHostLocked remembers the sender of r if a cached answer could hide its replica.
+func (in *Instance) noteRecentHostLocked(now state.Time, r *report.Report) {
+	s := in.state
+	startedAt, isRecentHost := rules.RecentHost(s, now, r)
+	switch {
+	case isRecentHost:
+		isNews := s.RecentHosts.Add(r.Address, startedAt)
 		if isNews {
 			in.Changed.Notify() // recordLoop passes the sender on to the next process
 		}
-	case r.Follows(s.Cluster()): // the sightings have its replica
-		delete(s.RivalHosts, r.Address)
+	case r.Follows(s.Cluster()): // rule 2 covers the sender now
+		delete(s.RecentHosts, r.Address)
 	}
 }

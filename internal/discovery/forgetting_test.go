@@ -136,3 +136,38 @@ func TestRivalThatFallsSilentIsNotForgotten(t *testing.T) {
 		hearRival(f, 1).requireFounds()
 	})
 }
+
+// Host 2 has long had the only vote. It has come back without asking for a promise, reports once, and is cut off.
+func TestNewProcessOfAnOldVoterIsNotForgotten(t *testing.T) {
+	const age = 5 * time.Second
+	c := clusterOf(1, 1, 2)
+	for name, tt := range map[string]struct {
+		follows bool
+		report  *report.Report
+		uptime  time.Duration
+	}{
+		"by an instance that knew the former process": {true, leaderReport(c, 2), age},
+		"while its replica is still opening":          {false, voterReport(c, 2), age},
+		"if only its address is new":                  {false, leaderReport(c, 2), time.Hour},
+	} {
+		runInBubble(t, name, func(t *testing.T, f *fixture) {
+			a := f.open(1)
+			if tt.follows {
+				a.follow(leaderReport(c, 2))
+			}
+			time.Sleep(time.Hour)
+			a.answer(1, 2)
+			tt.report.Uptime = tt.uptime
+			tt.report.Sightings = map[uint64]report.Sighting{2: {Age: age}}
+			a.observe(&report.Message{Report: tt.report})
+
+			a.answer(1)
+			time.Sleep(timing.MaxAnswerAge - age - time.Millisecond)
+			a.answer(1)
+			a.requireWaits("may have restarted")
+			time.Sleep(time.Millisecond)
+			a.answer(1)
+			a.requireFounds()
+		})
+	}
+}

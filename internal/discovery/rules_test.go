@@ -201,7 +201,7 @@ func TestRulesOfDepartures(t *testing.T) {
 		a.follow(voter) // by an answer without host 3, which may have named the voter's predecessor
 		a.settle(1, 3)
 		require.ErrorContains(t, a.offer(proposedBy(2, 3), a.report()), addr(2))
-		voter.Sightings = map[uint64]report.Sighting{2: {List: listOf(1, 1, 2).Digest}}
+		voter.Sightings = map[uint64]report.Sighting{2: {Age: a.Uptime(), List: listOf(1, 1, 2).Digest}}
 		a.follow(voter)
 		a.settle(1, 3)
 		require.NoError(t, a.offer(proposedBy(2, 3), a.report()))

@@ -33,14 +33,11 @@ type sighting struct {
 	mayFound     bool // the member has reported that it could found a cluster
 }
 
-// precedesAnswer reports whether the member had started before l was made, even if l is from a cache.
-func (s *sighting) precedesAnswer(l *List) bool { return l.AskedAt-s.since >= l.AnswerAge() }
-
 // hasDeparted reports whether l, which lacks the member, was made after the member was first listed. The member has
 // then ended, and l names whatever has succeeded it.
 func (s *sighting) hasDeparted(l *List) bool {
 	isShownByAnother := s.endedIn == l.Digest
-	if isShownByAnother || s.precedesAnswer(l) {
+	if isShownByAnother || l.IsFromAfter(s.since) {
 		return true
 	}
 	isNewer := func(listed string) bool { return !slices.Contains(s.answer, listed) }
@@ -81,7 +78,7 @@ func (all Sightings) ForgetBefore(c *report.Cluster) {
 // ForgetOldBefore is like ForgetBefore for any running cluster. Wall clocks order the clusters, and may be wrong. So it
 // drops only the members that are too old for l, or any later answer, to hide them.
 func (all Sightings) ForgetOldBefore(c *report.Cluster, l *List) {
-	maps.DeleteFunc(all, func(_ memberKey, s *sighting) bool { return c.NewerThan(s.cluster) && s.precedesAnswer(l) })
+	maps.DeleteFunc(all, func(_ memberKey, s *sighting) bool { return c.NewerThan(s.cluster) && l.IsFromAfter(s.since) })
 }
 
 // ForgetFounder drops the first member of c.
@@ -161,6 +158,12 @@ func (all Sightings) Knows(c *report.Cluster) bool {
 		}
 	}
 	return false
+}
+
+// RanBefore reports whether a process of the given member of c had started before the given uptime.
+func (all Sightings) RanBefore(c *report.Cluster, id uint64, before time.Duration) bool {
+	s := all[memberKey{c.ID, id}]
+	return s != nil && s.since < before
 }
 
 // HasOlder reports whether a member ran at address before the given uptime.

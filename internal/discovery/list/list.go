@@ -47,6 +47,9 @@ func New(answerAge time.Duration) *List {
 // AnswerAge returns how long a founding must suspect an answer of being out of date.
 func (l *List) AnswerAge() time.Duration { return l.maxAge }
 
+// IsFromAfter reports whether the answer was made after the given time, even if the answer is from a cache.
+func (l *List) IsFromAfter(at time.Duration) bool { return l.AskedAt-at >= l.maxAge }
+
 // Has reports whether the last usable answer names address.
 func (l *List) Has(address string) bool {
 	_, found := slices.BinarySearch(l.Addresses, address)

@@ -22,18 +22,15 @@ func (all Promises) Add(address string, at time.Duration) (wasAdded bool) {
 	return true
 }
 
-// hasExpired reports whether l is too late to break a promise from the given time, even if l is from a cache.
-func hasExpired(at time.Duration, l *List) bool { return l.AskedAt-at >= l.AnswerAge() }
-
 // DropExpired drops the promises that neither l nor a later answer can break.
 func (all Promises) DropExpired(l *List) {
-	maps.DeleteFunc(all, func(_ string, at time.Duration) bool { return hasExpired(at, l) })
+	maps.DeleteFunc(all, func(_ string, at time.Duration) bool { return l.IsFromAfter(at) })
 }
 
 // Obstacle names a promise that forbids a founding by l, or returns "".
 func (all Promises) Obstacle(l *List, nameOf func(address string) string) string {
 	for _, address := range slices.Sorted(maps.Keys(all)) {
-		if !l.Has(address) && !hasExpired(all[address], l) {
+		if !l.Has(address) && !l.IsFromAfter(all[address]) {
 			return health.Advise(nameOf(address)+" is not listed, but may have restarted since DNS cached the discovery list",
 				fmt.Sprintf("Wait up to %v for the cached list to expire", l.AnswerAge()))
 		}

@@ -73,7 +73,7 @@ func Obstacle(s *state.State, now state.Time) string {
 	case !l.Settled(settle):
 		return health.Advise("the discovery list is new or has just changed", fmt.Sprintf("Wait: the list must stay the same for %v", settle))
 	}
-	return cmp.Or(omission(s, now, s.Sightings), s.FormerPromises.Obstacle(l, s.NameOf), s.RivalHosts.Obstacle(l, s.NameOf))
+	return cmp.Or(omission(s, now, s.Sightings), s.FormerPromises.Obstacle(l, s.NameOf), s.RecentHosts.Obstacle(l, s.NameOf))
 }
 
 // omission names an instance that the list lacks although it may be running, or returns "".

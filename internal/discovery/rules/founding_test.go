@@ -108,7 +108,7 @@ func TestObstacle(t *testing.T) {
 			in.promise(3, "second")
 		}, mayHaveRestarted},
 		{"the former process has promised", func(in *instance) { in.FormerPromises.Add(addr(3), 0) }, mayHaveRestarted},
-		{"a rival has fallen silent", func(in *instance) { in.RivalHosts.Add(addr(3), 0) }, mayHaveRestarted},
+		{"a rival has fallen silent", func(in *instance) { in.RecentHosts.Add(addr(3), 0) }, mayHaveRestarted},
 	})
 }
 

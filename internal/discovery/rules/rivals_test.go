@@ -74,12 +74,27 @@ func TestIsFounderUnlisted(t *testing.T) {
 	})
 }
 
-func TestIsRivalHost(t *testing.T) {
-	check(t, founderBesideARival, func(in *instance) bool { return IsRivalHost(in.State, in.now, in.latest(3)) }, []row[bool]{
-		{"its replica runs", nil, true},
-		{"its replica has no quorum", func(in *instance) { in.from(3).Replica.Quorum = false }, false},
+func TestRecentHost(t *testing.T) {
+	isRecentHost := func(in *instance) bool {
+		_, isRecent := RecentHost(in.State, in.now, in.latest(3))
+		return isRecent
+	}
+	check(t, founderBesideARival, isRecentHost, []row[bool]{
+		{"it runs a rival", nil, true},
+		{"its replica has no quorum yet", func(in *instance) { in.from(3).Replica.Quorum = false }, true},
+		{"its cluster has just begun to run", func(in *instance) { in.leads(3, proposedBy(1, 3)) }, true},
+		{"its cluster has never run", func(in *instance) { in.leads(3, proposedBy(1, 3)).Replica.Ready = false }, false},
+		{"it has no replica", func(in *instance) { in.from(3).Replica = nil }, false},
+		{"it is too old to be hidden", func(in *instance) { in.from(3).Uptime = time.Hour }, false},
 		{"it is of another deployment", func(in *instance) { in.message(3).ListsYou = false }, false},
-		{"it is of the same cluster", func(in *instance) { in.leads(3, in.Cluster()) }, false},
+		{"rule 2 has its age", func(in *instance) {
+			in.follow(in.from(3).Cluster)
+			in.wait(times.Response)
+		}, false},
+		{"rule 2 has the age of its former process", func(in *instance) {
+			in.follow(in.from(3).Cluster)
+			in.wait(times.Response + 1)
+		}, true},
 	})
 }
 

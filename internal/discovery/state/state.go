@@ -65,7 +65,7 @@ type State struct {
 	// The processes that have started so lately that a cached answer may lack them. Such an answer allows no founding.
 	Promises       list.Promises // to resuming processes; only these also forbid a resumption after a short gap
 	FormerPromises list.Promises // from the record of the former process
-	RivalHosts     list.Promises // see rules.IsRivalHost; an entry ends early when its process follows this instance's cluster
+	RecentHosts    list.Promises // see rules.RecentHost; an entry ends early once Sightings covers its process
 
 	// The caller sets these fields. They need no revision, since an instance checks its own obstacles when it accepts.
 	Label      report.Label
@@ -87,7 +87,7 @@ func New(cfg Config) *State {
 		Sightings:      make(list.Sightings),
 		Promises:       make(list.Promises),
 		FormerPromises: make(list.Promises),
-		RivalHosts:     make(list.Promises),
+		RecentHosts:    make(list.Promises),
 	}
 }
 

@@ -203,7 +203,7 @@ func (s *State) RecordAnswer(now Time, addresses []string, err error, askedAt ti
 	}
 	s.Promises.DropExpired(s.List)
 	s.FormerPromises.DropExpired(s.List)
-	s.RivalHosts.DropExpired(s.List)
+	s.RecentHosts.DropExpired(s.List)
 	return hasChanged
 }
 
