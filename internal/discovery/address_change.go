@@ -102,7 +102,7 @@ func (in *Instance) moveAfterHandover(address string, alternatives []string) err
 	// A voter first hands over its vote, which one odd answer must not cause.
 	staysUnlisted := !in.state.List.Has(address) && in.state.List.Settled(timing.MaxAnswerAge)
 	in.moving = len(alternatives) > 0 && h != nil && staysUnlisted
-	if in.moving && in.state.List.Settled(timing.MaxAnswerAge+in.times.Stuck) { // there is no quorum, or no substitute
+	if in.moving && in.state.List.Settled(in.times.ForcedMove) { // there is no quorum, or no substitute
 		in.state.StopReplica(state.ErrAbandoned)
 		in.applyStateLocked()
 	}

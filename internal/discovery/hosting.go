@@ -169,7 +169,7 @@ func (in *Instance) watch(h *hosted, r Replica) error {
 		}
 		leads := view.Quorum && view.Leader == h.ID
 		lacksTokens := view.Ready && led.LowestToken().IsZero()
-		isSummaryOld := in.Uptime()-summaryAt >= in.times.AlmostUnit/2
+		isSummaryOld := in.Uptime()-summaryAt >= in.times.SummaryAge
 		if !leads {
 			led = nil
 		} else if led == nil || lacksTokens || isSummaryOld {

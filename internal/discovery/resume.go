@@ -65,7 +65,7 @@ func (in *Instance) reopen(r *dir.ReplicaRecord) dir.UseFunc {
 	return func(ctx context.Context, f func(path string) error) error {
 		if r.Attempts == maxResumeAttempts {
 			// The program may be failing for reasons of its own. It then ends in this wait too, and its record counts no attempts.
-			wait := r.RanFor + 2*timing.RecordInterval
+			wait := r.RanFor + timing.ReopenMargin
 			in.Log.Info("the last processes have ended soon after they opened the replica: waiting before the next attempt", "delay", wait.Round(time.Millisecond))
 			_ = in.writeRecord() // recordLoop reports an error
 			in.Sleep(wait, ctx.Done())

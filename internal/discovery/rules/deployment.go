@@ -58,7 +58,7 @@ func mayBelong(s *state.State, now state.Time, r *report.Report) bool {
 	// and has a list of its own, which lacks this instance for longer than a cache would.
 	startedAt := now.Uptime - s.Peers[r.Address].Uptime(now)
 	wasListed := namedAt-startedAt >= timing.MaxAnswerAge && !s.Sightings.HasOlder(r.Address, startedAt) // a dead member may stay listed
-	return wasListed || r.Unlisted || !l.Settled(timing.MaxAnswerAge+timing.ListMemory)
+	return wasListed || r.Unlisted || !l.Settled(timing.ListsConverged)
 }
 
 // ForgettableAddresses returns the addresses that have left the list, unless a cluster may still run there.

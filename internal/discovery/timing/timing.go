@@ -27,6 +27,8 @@ const (
 	// ListMemory is how long an address is remembered after it has left the list. By default, a steady instance
 	// reads its list five times in that time.
 	ListMemory = 10 * time.Second
+	// ListsConverged is the time after a change of the list by which every instance of the deployment has the new list.
+	ListsConverged = MaxAnswerAge + ListMemory
 	// OutageMemory replaces ListMemory while no cluster runs, for the addresses that do not respond. A cluster may
 	// still run at such an address. The value outlasts the delay of a crash loop.
 	OutageMemory = 2 * maxRestartDelay
@@ -50,6 +52,9 @@ const (
 	RecordInterval = time.Second
 	// RecordPause is the shortest time between two records. It turns a burst of changes into one write.
 	RecordPause = RecordInterval / 50
+	// ReopenMargin is how much longer than the former process a process must run before its last attempt to reopen a
+	// replica. The former process ended up to one RecordInterval after its last record. The second is a margin.
+	ReopenMargin = 2 * RecordInterval
 	// MaxRecordLag is how long a replica may have run after its last record. A later change has put a file back. Safety.
 	MaxRecordLag = 3 * RecordInterval
 	// WitnessesListed is the time after a record from which an answer names every witness of that record. A witness has
@@ -111,6 +116,8 @@ type Times struct {
 	// the responses to a proposal, for the lookup of a name, and for a vote to be handed over. An instance assumes for as
 	// long that its silent cluster may still be running.
 	Stuck time.Duration
+	// ForcedMove is how long a voter stays at an unlisted address. It first waits for the caches, and then for a handover.
+	ForcedMove time.Duration
 	// RolloutWait is how long only silent addresses must block a founding before a probe passes. By then the list has dropped
 	// the instances that had ended, and the leader of a running cluster has called this instance.
 	RolloutWait time.Duration
@@ -122,6 +129,7 @@ type Times struct {
 
 	// The intervals of the loops. A poll is the more frequent, the less it costs and the more urgently somebody waits for it.
 	AlmostUnit   time.Duration // lets a loop act once in each Unit, although two rounds may be a little less apart
+	SummaryAge   time.Duration // between two summaries of a leader, so that each report of a steady leader has a new summary
 	ListPoll     time.Duration // between two calls of Discover, while instances wait for the list
 	Round        time.Duration // between two rounds of reports, or two attempts at a step or a call, while something changes
 	ReplicaPoll  time.Duration // between two looks at the hosted replica
@@ -135,6 +143,8 @@ func Derive(e *proc.Env) Times {
 	unit := max(e.ElectionTimeout, cmp.Or(e.Discovery.Unit, peer.BaseTimeout(0)))
 	response := unit / 2
 	notice := 5 * unit
+	stuck := 30 * unit
+	almostUnit := unit * 7 / 8
 	unreachable := e.UnreachableTimeout()
 	return Times{
 		Unit: unit,
@@ -150,13 +160,15 @@ func Derive(e *proc.Env) Times {
 		Notice:         notice,
 		Unreachable:    unreachable,
 		Patience:       2 * unreachable,
-		Stuck:          30 * unit,
+		Stuck:          stuck,
+		ForcedMove:     MaxAnswerAge + stuck,
 		RolloutWait:    MaxAnswerAge + notice,
 		MinHostBackoff: 5 * unit,
 		MaxHostBackoff: 300 * unit,
 		MinLogRepeat:   5 * unreachable,
 
-		AlmostUnit:   unit * 7 / 8,
+		AlmostUnit:   almostUnit,
+		SummaryAge:   almostUnit / 2,
 		ListPoll:     unit / 2,
 		Round:        unit / 4,
 		ReplicaPoll:  unit / 8,
