@@ -31,8 +31,8 @@ func (in *Instance) restorationLocked(carryovers []*backup.Carryover) *backup.Re
 	return in.carryover.Restoration(in.MaxLevel, in.cfg.Grace, in.Clock.Now())
 }
 
-// collectCarryover waits until the hosted replica has stopped, and returns what this instance has of earlier clusters.
-// grace is that of the new cluster.
+// collectCarryover completes rule 4 of a founding: it erases the record, and waits until the hosted replica has stopped.
+// It then returns what this instance has of earlier clusters. grace is that of the new cluster.
 func (in *Instance) collectCarryover(ctx context.Context, grace time.Duration) (*backup.Carryover, error) {
 	err := in.eraseRecord()
 	// The next process must know the old members and the founder, even if this process crashes right after it accepts.

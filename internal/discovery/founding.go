@@ -73,7 +73,7 @@ func (in *Instance) found(ctx context.Context, c *report.Cluster, others []*repo
 	if result == rules.ProposalOutdated || in.Ctx.Err() != nil {
 		return
 	}
-	in.state.StopFounding()
+	in.state.StopFounding() // the proposal ends, whether or not all have accepted
 	in.applyStateLocked()
 	if result != rules.ProposalAgreed {
 		in.Log.Info("not all instances have agreed to the new cluster: trying again", "err", err)

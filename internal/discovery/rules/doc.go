@@ -5,10 +5,11 @@
 //
 // docs/design/discovery.md numbers the rules for safety. These files have them:
 //
-//   - founding.go and judge.go have rules 1 to 3, which allow a new cluster.
+//   - founding.go and judge.go have rules 1 to 3, which allow a new cluster. For rule 2, package list proves that a
+//     member has ended.
 //   - resume.go and stays_listed.go have rule 5, which allows a restarted process to reopen its replica.
 //
-// Rules 4 and 6 decide nothing. They are steps in founding.go of package discovery.
+// Rules 4 and 6 decide nothing. They are steps of a founding, and that page names their code.
 //
 // The rules assume that the discovery list names every running instance. These files guard against a list that does not:
 //

@@ -10,8 +10,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-// judge says why no cluster may be founded, or "" if one may. reports has one report for each listed address, the
-// founder's first. stuck is how long a quorum of voters that all answer gets to elect a leader.
+// judge says why no cluster may be founded, or "" if one may. reports has one report for each listed address that
+// responds, the founder's first. stuck is how long a quorum of voters that all answer gets to elect a leader.
 func judge(reports []*report.Report, stuck time.Duration) string {
 	own := reports[0]
 	for _, r := range reports {
@@ -25,6 +25,8 @@ func judge(reports []*report.Report, stuck time.Duration) string {
 			return health.Advise(problem, health.ListAdvice)
 		}
 	}
+
+	// The rest is for availability. A founding would be safe, but would end the locks of a cluster that may recover.
 	for _, r := range reports {
 		if r.Replica == nil || r.Quiet >= stuck {
 			continue

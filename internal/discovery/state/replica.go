@@ -7,7 +7,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 )
 
-// ErrAbandoned is why a replica must stop, unless it was removed.
+// ErrAbandoned is why a replica stops when its instance gives up its cluster or its address.
 var ErrAbandoned = errors.New("quorumlock: the cluster was given up")
 
 // A Replica is the replica that an instance hosts, from its invitation until it has stopped.

@@ -55,7 +55,7 @@ type State struct {
 	replaced    string
 	foundings   uint64
 
-	// What the instance has heard. A new answer, member or promise must go through a method in transitions.go.
+	// What the instance has heard. Answers go through RecordAnswer, and reports through Hear and Learn.
 	List      *list.List
 	Listing   *dir.Listing     // nil without StaysListed, and while the list lacks the address
 	Peers     map[string]*Peer // the other instances, by address
@@ -63,6 +63,7 @@ type State struct {
 	Observed  Observed
 
 	// The processes that have started so lately that a cached answer may lack them. Such an answer allows no founding.
+	// The caller adds to the last two maps, and adds the recorded members to Sightings. That only adds obstacles.
 	Promises       list.Promises // to resuming processes; only these also forbid a resumption after a short gap
 	FormerPromises list.Promises // from the record of the former process
 	RecentHosts    list.Promises // see rules.RecentHost; an entry ends early once Sightings covers its process

@@ -24,9 +24,10 @@ const (
 	Resuming Phase = "resuming"
 	// Proposing means that the instance is the founder of the cluster that it follows, and awaits the acceptances.
 	Proposing Phase = "proposing"
-	// Starting means that the instance follows a cluster that has not granted locks yet, as far as the instance knows.
+	// Starting means that the instance follows a cluster that cannot grant locks yet, as far as the instance knows.
 	Starting Phase = "starting"
-	// Established means that the instance follows a cluster that has granted locks. The cluster may lack a quorum now.
+	// Established means that the instance follows a cluster that has been able to grant locks. The cluster may
+	// lack a quorum now.
 	Established Phase = "established"
 )
 
