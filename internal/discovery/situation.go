@@ -9,7 +9,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
-	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/locktype"
 )
@@ -80,7 +79,7 @@ func (l *leadership) addCandidatesLocked(s *plan.Situation) {
 	own := in.reportLocked()
 	isFollowable := rules.MayFollow(own, in.state.List, true /* listsUs */) // by an instance with the same list
 	listsDiffer := false
-	for _, address := range slices.Concat(in.state.List.Addresses, hiddenFollowers(in.state, in.now())) {
+	for _, address := range in.state.List.Addresses {
 		isMember := slices.ContainsFunc(c.Members, func(m report.Member) bool { return m.Address == address })
 		if isMember {
 			continue
@@ -116,36 +115,21 @@ func (l *leadership) addCandidatesLocked(s *plan.Situation) {
 	s.StaleList = in.state.List.Err == nil && mayBeBehind
 }
 
-// mayBeHidden reports whether the list lacks the sender of r, and may be a cached answer from before the sender's start.
-// With several caches, such an answer can follow an answer that named the sender.
-func mayBeHidden(s *state.State, now state.Time, r *report.Report) bool {
-	startedAt := now.Uptime - s.Peers[r.Address].Uptime(now)
-	return !s.List.Has(r.Address) && s.List.AskedAt-startedAt < timing.MaxAnswerAge
-}
-
-// hiddenFollowers returns the addresses of the cluster's followers that a cache may hide, if the leader is shutting
-// down. A leader that stays can wait for the cache to expire.
-func hiddenFollowers(s *state.State, now state.Time) (addresses []string) {
-	if !s.Leaving {
-		return nil
-	}
-	for address := range s.Peers {
-		r := s.ReportFrom(now, address)
-		if r != nil && r.Follows(s.Cluster()) && mayBeHidden(s, now, r) {
-			addresses = append(addresses, address)
-		}
-	}
-	slices.Sort(addresses)
-	return addresses
-}
-
-// hasUnlistedCandidate reports whether an available instance lists this one, and may be newer than the list. Behind
-// a cache, even an answer that was requested after its report can lack it.
+// hasUnlistedCandidate reports whether an available instance may be newer than the list. Behind a cache, even an answer
+// that was requested after its report can lack it. Behind several caches, such an answer can follow one that named it.
+//
+// The leader waits for such an instance, but does not invite it. The list may have dropped the instance by mistake, and
+// other instances could then bootstrap a second cluster beside it.
 func hasUnlistedCandidate(s *state.State, now state.Time) bool {
 	return s.FindReport(now, func(r *report.Report) bool {
-		mayBeNewer := !s.List.WasNamed(r.Address) || mayBeHidden(s, now, r)
-		isUnlisted := s.Peers[r.Address].ListsUs && mayBeNewer
-		return isUnlisted && r.Available && !r.FollowsOtherThan(s.Cluster())
+		if s.List.Has(r.Address) || !r.Available {
+			return false
+		}
+		sender := s.Peers[r.Address]
+		startedAt := now.Uptime - sender.Uptime(now)
+		mayBeNewer := !s.List.WasNamed(r.Address) || !s.List.IsFromAfter(startedAt)
+		wouldFollow := r.Cluster == nil && sender.ListsUs
+		return mayBeNewer && (r.Follows(s.Cluster()) || wouldFollow)
 	}) != nil
 }
 

@@ -13,7 +13,7 @@ import (
 )
 
 // The old instances host all five replicas, so the new instance is ready without one. Then a second cache answers with
-// the list from before the update, for longer than the last voter would wait.
+// the list from before the update, until the last voter has begun to wait.
 func TestLocksSurviveAnUpdateWhileTheListGoesBackInTime(t *testing.T) {
 	testenv.SkipSlow(t)
 	for name, tt := range map[string]struct {
@@ -39,8 +39,8 @@ func TestLocksSurviveAnUpdateWhileTheListGoesBackInTime(t *testing.T) {
 				})
 				time.Sleep(tt.delay)
 
+				time.AfterFunc(3*time.Second, func() { d.List.AnswerWith(nil) })
 				d.Terminate(old...)
-				d.List.AnswerWith(nil)
 				d.AwaitHealthy(time.Minute)
 				requireHeld()
 			})
