@@ -141,33 +141,47 @@ func TestRivalThatFallsSilentIsNotForgotten(t *testing.T) {
 func TestNewProcessOfAnOldVoterIsNotForgotten(t *testing.T) {
 	const age = 5 * time.Second
 	c := clusterOf(1, 1, 2)
-	for name, tt := range map[string]struct {
-		follows bool
-		report  *report.Report
-		uptime  time.Duration
-	}{
-		"by an instance that knew the former process": {true, leaderReport(c, 2), age},
-		"while its replica is still opening":          {false, voterReport(c, 2), age},
-		"if only its address is new":                  {false, leaderReport(c, 2), time.Hour},
+	withAge := func(r *report.Report, age time.Duration) *report.Report {
+		r.Uptime = time.Hour // as after a change of address
+		r.Sightings = map[uint64]report.Sighting{2: {Age: age}}
+		return r
+	}
+	former := withAge(leaderReport(c, 2), time.Hour)
+	resumed := withAge(leaderReport(c, 2), age)
+	for name, hear := range map[string]func(a *testInstance){
+		"by an instance that knew the former process": func(a *testInstance) {
+			a.follow(former)
+			a.hear(resumed)
+		},
+		"after a late report of the former process": func(a *testInstance) {
+			a.follow(resumed)
+			a.hear(former)
+		},
+		"although another instance takes it for ended": func(a *testInstance) {
+			a.follow(resumed)
+			ended := map[uint64]report.Sighting{2: {Age: time.Hour, Ended: true}}
+			a.hear(&report.Report{Address: addr(3), Cluster: c, List: listOf(1, 1).Digest, Sightings: ended})
+		},
+		"by an instance that has not adopted its cluster": func(a *testInstance) { a.observe(&report.Message{Report: resumed}) },
+		"while its replica is still opening":              func(a *testInstance) { a.hear(withAge(voterReport(c, 2), age)) },
 	} {
-		runInBubble(t, name, func(t *testing.T, f *fixture) {
-			a := f.open(1)
-			if tt.follows {
-				a.follow(leaderReport(c, 2))
-			}
-			time.Sleep(time.Hour)
-			a.answer(1, 2)
-			tt.report.Uptime = tt.uptime
-			tt.report.Sightings = map[uint64]report.Sighting{2: {Age: age}}
-			a.observe(&report.Message{Report: tt.report})
-
-			a.answer(1)
-			time.Sleep(timing.MaxAnswerAge - age - time.Millisecond)
-			a.answer(1)
-			a.requireWaits("may have restarted")
-			time.Sleep(time.Millisecond)
-			a.answer(1)
-			a.requireFounds()
-		})
+		for _, restarts := range []bool{false, true} {
+			runInBubble(t, fmt.Sprint(name, "/restarts=", restarts), func(t *testing.T, f *fixture) {
+				a := &restartable{f: f, dir: t.TempDir(), boot: "boot", witness: f.open(9)}
+				expiry := time.Now().Add(timing.MaxAnswerAge - age)
+				a.start().answer(1, 2)
+				hear(a.testInstance)
+				if restarts {
+					a.record().restart(0)
+				}
+				a.settle(1)
+				time.Sleep(time.Until(expiry) - time.Millisecond)
+				a.answer(1)
+				a.requireWaits(addr(2))
+				time.Sleep(2 * time.Millisecond)
+				a.answer(1)
+				a.requireFounds()
+			})
+		}
 	}
 }

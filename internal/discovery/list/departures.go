@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
 // A member that the list lacks may have ended, or may be newer than the answer. This file tells the two apart. See
@@ -29,13 +30,33 @@ type sighting struct {
 	answer  []string      // the first such answer that this instance has got too, or nil
 	endedIn string        // digest of an answer that another instance knows to be from after the member's end
 
+	hasReported bool          // the member itself has told this instance its age
+	latestStart time.Duration // like since, for the newest process of the member that has done so
+
 	isFromRecord bool // a former process made the sighting, and the member may have restarted since
 	mayFound     bool // the member has reported that it could found a cluster
+}
+
+// hasResumed reports whether a later process runs the member than the process that since is about. Reports of other
+// instances cannot show that, and a wrong list may have kept the later process from asking for a promise.
+func (s *sighting) hasResumed() bool {
+	return s.hasReported && s.latestStart-s.since > timing.ReportDelay
+}
+
+// startedAt returns a time at which the newest known process of the member had started.
+func (s *sighting) startedAt() time.Duration {
+	if s.hasResumed() {
+		return s.latestStart
+	}
+	return s.since
 }
 
 // hasDeparted reports whether l, which lacks the member, was made after the member was first listed. The member has
 // then ended, and l names whatever has succeeded it.
 func (s *sighting) hasDeparted(l *List) bool {
+	if s.hasResumed() { // the other proofs may be about the former process
+		return l.IsFromAfter(s.latestStart)
+	}
 	isShownByAnother := s.endedIn == l.Digest
 	if isShownByAnother || l.IsFromAfter(s.since) {
 		return true
@@ -78,7 +99,7 @@ func (all Sightings) ForgetBefore(c *report.Cluster) {
 // ForgetOldBefore is like ForgetBefore for any running cluster. Wall clocks order the clusters, and may be wrong. So it
 // drops only the members that are too old for l, or any later answer, to hide them.
 func (all Sightings) ForgetOldBefore(c *report.Cluster, l *List) {
-	maps.DeleteFunc(all, func(_ memberKey, s *sighting) bool { return c.NewerThan(s.cluster) && l.IsFromAfter(s.since) })
+	maps.DeleteFunc(all, func(_ memberKey, s *sighting) bool { return c.NewerThan(s.cluster) && l.IsFromAfter(s.startedAt()) })
 }
 
 // ForgetFounder drops the first member of c.
@@ -96,7 +117,7 @@ type Member struct {
 // Members returns the members for the instance's record.
 func (all Sightings) Members() (members []Member) {
 	for key, s := range all {
-		members = append(members, Member{Cluster: s.cluster, ID: key.replica, Address: s.address, Since: s.since, MayFound: s.mayFound})
+		members = append(members, Member{Cluster: s.cluster, ID: key.replica, Address: s.address, Since: s.startedAt(), MayFound: s.mayFound})
 	}
 	return members
 }
@@ -123,7 +144,13 @@ func (all Sightings) Learn(r *report.Report, own *List, now time.Duration) {
 		if s == nil {
 			continue
 		}
-		s.since = min(s.since, now-reported.Age)
+		startedAt := now - reported.Age
+		s.since = min(s.since, startedAt)
+		isNewest := !s.hasReported || startedAt > s.latestStart
+		if r.Hosts(r.Cluster, id) && isNewest {
+			s.hasReported = true
+			s.latestStart = startedAt
+		}
 		if s.digest == "" || r.Hosts(r.Cluster, id) {
 			s.digest = reported.List
 		}
@@ -158,12 +185,6 @@ func (all Sightings) Knows(c *report.Cluster) bool {
 		}
 	}
 	return false
-}
-
-// RanBefore reports whether a process of the given member of c had started before the given uptime.
-func (all Sightings) RanBefore(c *report.Cluster, id uint64, before time.Duration) bool {
-	s := all[memberKey{c.ID, id}]
-	return s != nil && s.since < before
 }
 
 // HasOlder reports whether a member ran at address before the given uptime.

@@ -154,6 +154,16 @@ func TestKnownMembersAreObstacles(t *testing.T) {
 			host3GotAnswer(in, 1, 2, 3, 4)
 			in.settle(1, 2, 4)
 		}, waitsFor(3)},
+		{"order_is_of_voter/its report was a little late", func(in *instance) {
+			in.wait(timing.ReportDelay)
+			host3GotAnswer(in, 1, 2, 3)
+			in.settle(1, 2, 4)
+		}, ""},
+		{"age_is_of_voter/and counts from its restart", func(in *instance) {
+			in.wait(timing.ReportDelay + 1)
+			host3GotAnswer(in, 1, 2, 3)
+			in.answerFor(timing.MaxAnswerAge-1, 1, 2, 4)
+		}, waitsFor(3)},
 		{"refusal_is_no_proof", func(in *instance) {
 			in.settle(1, 2)
 			in.PeerAt(addr(3)).Err = syscall.ECONNREFUSED

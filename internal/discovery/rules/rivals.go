@@ -65,23 +65,16 @@ func showsListedRival(s *state.State, r *report.Report) bool {
 	return ShowsRival(s, r) && isListed(r, s.List)
 }
 
-// RecentHost tells whether the sender of r hosts a replica that a cached answer could hide from rule 2, once the sender
-// falls silent. Such a sender counts as if it had got a promise at its start.
+// RecentHost tells whether the sender of r hosts a replica of another cluster, and is so new that a cached answer may
+// lack it. The sender may fall silent, and rule 2 does not cover it. So it counts as if it had got a promise at its start.
 func RecentHost(s *state.State, now state.Time, r *report.Report) (startedAt time.Duration, isRecentHost bool) {
-	if r.Cluster == nil || r.Replica == nil {
+	if !r.FollowsOtherThan(s.Cluster()) || r.Replica == nil {
 		return 0, false
 	}
 	startedAt = now.Uptime - cmp.Or(r.Sightings[r.Replica.ID].Age, r.Uptime) // that age also counts from a change of address
-	if s.List.IsFromAfter(startedAt) {
-		return startedAt, false
-	}
-	if r.Follows(s.Cluster()) {
-		// After a resumption, rule 2 has the age of the former process. The margin is for the delay of r.
-		hasResumed := s.Sightings.RanBefore(r.Cluster, r.Replica.ID, startedAt-s.Times.Response)
-		return startedAt, hasResumed
-	}
+	mayBeHidden := !s.List.IsFromAfter(startedAt)
 	clusterHasRun := r.Running() || r.Cluster.Version > 0
-	return startedAt, clusterHasRun && mayBelong(s, now, r)
+	return startedAt, mayBeHidden && clusterHasRun && mayBelong(s, now, r)
 }
 
 // rivalAddress returns an address at which a rival of this deployment runs while this instance's cluster has not run

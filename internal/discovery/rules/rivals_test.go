@@ -87,14 +87,7 @@ func TestRecentHost(t *testing.T) {
 		{"it has no replica", func(in *instance) { in.from(3).Replica = nil }, false},
 		{"it is too old to be hidden", func(in *instance) { in.from(3).Uptime = time.Hour }, false},
 		{"it is of another deployment", func(in *instance) { in.message(3).ListsYou = false }, false},
-		{"rule 2 has its age", func(in *instance) {
-			in.follow(in.from(3).Cluster)
-			in.wait(times.Response)
-		}, false},
-		{"rule 2 has the age of its former process", func(in *instance) {
-			in.follow(in.from(3).Cluster)
-			in.wait(times.Response + 1)
-		}, true},
+		{"rule 2 covers it", func(in *instance) { in.follow(in.from(3).Cluster) }, false},
 	})
 }
 

@@ -41,6 +41,9 @@ const (
 	// ProvenAge is the age from which an instance is proven, however old the other instances are. A bad version mostly
 	// crashes sooner.
 	ProvenAge = time.Minute
+	// ReportDelay is how far two reports may disagree on the start of one process, since each takes time to arrive. A larger
+	// difference counts as a restart, which can only delay a founding. It equals the default of Times.Response.
+	ReportDelay = time.Second / 2
 	// ClockTolerance is how far two wall clocks may differ and still agree. It is well below the shortest grace period.
 	ClockTolerance = 2 * time.Second
 )
