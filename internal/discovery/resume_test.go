@@ -3,9 +3,11 @@
 package discovery
 
 import (
+	"encoding/hex"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -40,6 +42,15 @@ func staysListed(a *restartable) {
 func inTemporaryDir(a *restartable) {
 	a.f.t.Setenv("TMPDIR", a.dir)
 	a.dir = ""
+}
+
+// withBackup sets Options.Restore.
+func withBackup(t *testing.T) func(*Config) {
+	text, err := os.ReadFile("../state/wire/testdata/backup.v1.hex")
+	require.NoError(t, err)
+	backup, err := hex.DecodeString(strings.Join(strings.Fields(string(text)), ""))
+	require.NoError(t, err)
+	return func(cfg *Config) { cfg.Engine.Restore = testenv.InFile(t, backup) }
 }
 
 func newRestartable(f *fixture, options ...func(*restartable)) *restartable {
@@ -288,8 +299,7 @@ func TestRulesOfAShortGap(t *testing.T) {
 		require.False(t, a.record().restart(0).resumes(1, 4))
 	})
 	runInBubble(t, "nobody has a backup to restore", func(t *testing.T, f *fixture) {
-		a, b := newRestartable(f).restart(0), f.open(4)
-		b.state.HasBackup = true
+		a, b := newRestartable(f).restart(0), f.open(4, withBackup(t))
 		b.answer(1, 4)
 		require.False(t, a.resumes(1, 4))
 	})
