@@ -149,7 +149,7 @@ func (in *Instance) compareClocksLocked(addresses []string, quorum int) time.Dur
 
 // leadClocksLocked compares the clocks of the cluster's instances, if this one leads it.
 func (in *Instance) leadClocksLocked() {
-	if !in.hasLeaderLocked() || in.state.Leader() != in.state.Address() {
+	if !in.hasLeaderLocked() || !in.state.IsLeader() {
 		return
 	}
 	var followers []string

@@ -25,33 +25,34 @@ func (in *Instance) isSteadyLocked() bool {
 // targetsLocked returns the addresses with which to exchange reports in this round. The table in
 // docs/design/discovery-availability.md gives the rule. Only a founder talks to everybody, so the traffic is linear in their number.
 func (in *Instance) targetsLocked() (targets []string) {
-	listed := in.state.List.Addresses
-	waitsForList := in.state.Cluster() == nil && !in.state.List.Has(in.state.Address())
-	if in.state.Address() == "" || waitsForList {
+	s := in.state
+	listed := s.List.Addresses
+	waitsForList := s.Cluster() == nil && !s.List.Has(s.Address())
+	if s.Address() == "" || waitsForList {
 		return nil
 	}
 	hasLeader := in.hasLeaderLocked()
-	if !hasLeader || !in.state.IsEstablished() { // an unlisted instance that still answers shows that the list is incomplete
-		targets = append(in.state.Sightings.Addresses(), in.delistedLocked()...)
+	if !hasLeader || !s.IsEstablished() { // an unlisted instance that still answers shows that the list is incomplete
+		targets = append(s.Sightings.Addresses(), in.delistedLocked()...)
 	}
 	switch {
-	case in.state.Pause.ResumedAt != 0:
-		return slices.Concat(targets, in.state.Sightings.Addresses(), listed)
+	case s.Pause.ResumedAt != 0:
+		return slices.Concat(targets, s.Sightings.Addresses(), listed)
 	case !hasLeader:
-		return slices.Concat(targets, in.foundingTargetsLocked(), rules.ResumeTargets(in.state, in.now()))
-	case in.state.Leader() != in.state.Address() && rules.MostMembers(in.state.Cluster(), in.state.List.Has):
-		return append(targets, in.state.Leader())
-	case in.state.Leader() != in.state.Address():
-		return append(targets, in.state.Leader(), in.searchLocked())
+		return slices.Concat(targets, in.foundingTargetsLocked(), rules.ResumeTargets(s, in.now()))
+	case !s.IsLeader() && rules.MostMembers(s.Cluster(), s.List.Has):
+		return append(targets, s.Leader())
+	case !s.IsLeader():
+		return append(targets, s.Leader(), in.searchLocked())
 	}
-	for _, m := range in.state.Cluster().Members {
+	for _, m := range s.Cluster().Members {
 		targets = append(targets, m.Address)
 	}
 	for _, address := range listed {
 		c := in.contacts[address]
 		lacksReport := c == nil || in.Uptime()-c.HeardAt > in.times.ReportDue
 		// The clocks of all instances count until there are members.
-		needsClock := c != nil && !in.state.IsEstablished() && in.Uptime()-c.calledAt >= in.times.Unit
+		needsClock := c != nil && !s.IsEstablished() && in.Uptime()-c.calledAt >= in.times.Unit
 		if lacksReport || needsClock {
 			targets = append(targets, address)
 		}
@@ -120,9 +121,8 @@ func (in *Instance) reportLocked() *report.Report {
 	// The rest is for operators.
 	r.Waiting = in.waiting
 	in.names.learn(r, in.state.Cluster(), in.state.Address())
-	isLeader := r.Cluster != nil && in.state.Leader() == in.state.Address()
 	lacksLeader := r.Cluster != nil && !in.state.HasLeader(now)
-	if isLeader || lacksLeader {
+	if in.state.IsLeader() || lacksLeader {
 		r.Labels = make(map[uint64]report.Label)
 		for _, m := range r.Cluster.Members {
 			r.Labels[m.ID] = in.names.ofReplica(m.ID).Label

@@ -29,7 +29,7 @@ func (v forwardingView) Leader() forward.Leader {
 	if !in.state.IsEstablished() || !in.hasLeaderLocked() {
 		return forward.Leader{WaitReason: in.waitReasonLocked()}
 	}
-	return forward.Leader{Address: in.state.Leader(), IsSelf: in.state.Leader() == in.state.Address()}
+	return forward.Leader{Address: in.state.Leader(), IsSelf: in.state.IsLeader()}
 }
 
 func (v forwardingView) Voters() forward.Voters {

@@ -15,8 +15,8 @@ import (
 // knownMembersLocked returns the members and promises to record, or nil if there are none.
 func (in *Instance) knownMembersLocked() *dir.KnownMembers {
 	promises := make(list.Promises)
-	for _, some := range []list.Promises{in.state.Promises, in.state.FormerPromises, in.state.RecentHosts} {
-		for address, at := range some {
+	for _, source := range []list.Promises{in.state.Promises, in.state.FormerPromises, in.state.RecentHosts} {
+		for address, at := range source {
 			promises.Add(address, at)
 		}
 	}

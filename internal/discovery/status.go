@@ -193,7 +193,7 @@ func (in *Instance) isAloneLocked() bool {
 	if in.state.Leaving {
 		return false
 	}
-	leads := in.state.IsEstablished() && in.state.Leader() == in.state.Address()
+	leads := in.state.IsEstablished() && in.state.IsLeader()
 	return leads && len(in.state.Cluster().Members) == 1 && in.listsOnlyItselfLocked()
 }
 

@@ -62,7 +62,7 @@ func (n *hostnames) table(rows []report.Row, self namedAddress) Table {
 func (in *Instance) leaderRows(ctx context.Context) (rows []report.Row) {
 	in.mu.Lock()
 	leader := in.state.Leader()
-	found := in.hasLeaderLocked() && in.state.Leader() != in.state.Address()
+	found := in.hasLeaderLocked() && !in.state.IsLeader()
 	in.mu.Unlock()
 	if !found || ctx.Err() != nil {
 		return nil

@@ -55,6 +55,9 @@ func (s *State) RecentVoters(now Time) int {
 // Leader returns the address of the last known leader, or "".
 func (s *State) Leader() string { return s.following.leader }
 
+// IsLeader reports whether this instance is the last known leader.
+func (s *State) IsLeader() bool { return s.Leader() != "" && s.Leader() == s.address }
+
 // HasLeader reports whether the instance is in contact with a leader, through its replica or through reports.
 func (s *State) HasLeader(now Time) bool {
 	if s.Leader() == "" {

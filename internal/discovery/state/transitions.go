@@ -297,7 +297,7 @@ func (s *State) EndReplica(r *Replica) {
 	if s.replica == r {
 		s.replica = nil
 	}
-	if s.Leader() == s.address {
+	if s.IsLeader() {
 		s.following.leader = ""
 	}
 	s.revision++
