@@ -183,7 +183,9 @@ func (l *leadership) describeLocked(m report.Member, health []locktype.ReplicaHe
 			}
 		}
 	default:
-		if last := health[i].LastContact; !last.IsZero() {
+		last := health[i].LastContact
+		info.Late = in.Clock.Since(last) >= in.ElectionTimeout // even for a new leader, since it only delays a removal
+		if !last.IsZero() {
 			silence = min(silence, in.Clock.Since(last))
 		}
 		info.Suspect = silence >= in.ElectionTimeout || !isHosted

@@ -80,6 +80,7 @@ func (s Situation) Steps() (steps []Step) {
 	needed := s.Staying().best(MaxReplicas)
 	for _, m := range s.Members {
 		switch {
+		case m.Drained && s.awaitsLateVoter(m):
 		case m.Drained:
 			steps = append(steps, Step{StepRemove, m.ID, m.Address, m.whyRetired()})
 		case m.Ended, !m.Voting && !m.stays():
@@ -89,6 +90,13 @@ func (s Situation) Steps() (steps []Step) {
 		}
 	}
 	return slices.Concat(steps, s.voteChanges(), s.invitations())
+}
+
+// awaitsLateVoter reports whether a drained voter keeps its vote until another voter has responded, or has been removed.
+// Of five voters, two may fail. But if a healthy voter goes before the first failed voter, the second failure ends the
+// quorum.
+func (s Situation) awaitsLateVoter(drained InstanceInfo) bool {
+	return !drained.Late && !drained.Overdue && s.Members.Has(func(m InstanceInfo) bool { return m.Late })
 }
 
 // invitations returns the step that adds a candidate, if one is needed or is better than a member.
@@ -152,7 +160,8 @@ func (s Situation) voteChanges() (steps []Step) {
 	// A silent voter goes first, since the other voters may be needed for the quorum until then.
 	silent := unwanted.filter(func(m InstanceInfo) bool { return m.Silent })
 	removalLowersQuorum := len(voters)%2 == 0
-	if len(silent) > 0 && (!waits || removalLowersQuorum) {
+	delaysDrainedVoter := voters.Has(func(m InstanceInfo) bool { return m.Drained })
+	if len(silent) > 0 && (!waits || removalLowersQuorum || delaysDrainedVoter) {
 		return []Step{{StepRemove, silent[0].ID, silent[0].Address, "it does not respond"}}
 	}
 	if waits {

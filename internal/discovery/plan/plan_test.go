@@ -18,6 +18,7 @@ func TestPlan(t *testing.T) {
 		suspect = InstanceInfo{Age: time.Hour, Voting: true, CaughtUp: true, Suspect: true}
 		unknown = InstanceInfo{Voting: true, CaughtUp: true, Suspect: true}
 		leaving = InstanceInfo{Age: time.Hour, Voting: true, CaughtUp: true, Leaving: true}
+		drained = InstanceInfo{Age: time.Hour, Voting: true, CaughtUp: true, Retiring: true, Drained: true}
 		ready   = InstanceInfo{Age: time.Hour, CaughtUp: true}
 		behind  = InstanceInfo{Age: time.Hour}
 		older   = InstanceInfo{Address: "older", Age: 3 * time.Minute}
@@ -26,6 +27,7 @@ func TestPlan(t *testing.T) {
 		apart   = InstanceInfo{Address: "apart", Machine: "b", Age: time.Minute}
 	)
 	young := func(m InstanceInfo) InstanceInfo { m.Age = 10 * time.Second; return m }
+	late := func(m InstanceInfo) InstanceInfo { m.Late = true; return m }
 	crashed := func(m InstanceInfo) InstanceInfo { m.Crashes++; return m }
 	on := func(kind StepKind, id uint64) []Step { return []Step{{Kind: kind, ID: id}} }
 	invite := func(c InstanceInfo) []Step { return []Step{{Kind: StepInvite, Address: c.Address}} }
@@ -68,6 +70,10 @@ func TestPlan(t *testing.T) {
 		{"promotion needs the log", Situation{Members: all{voter, voter, behind, ready}}, on(StepPromote, 4)},
 		{"an ended voter goes", Situation{Members: all{voter, voter, {Voting: true, Ended: true}}}, on(StepRemove, 3)},
 		{"a drained voter goes", Situation{Members: all{voter, {Voting: true, Retiring: true, Drained: true}}}, on(StepRemove, 2)},
+		{"but not while another voter is late", Situation{Members: all{voter, drained, voter, voter, late(suspect)}, Overdue: true}, nil},
+		{"which goes first once it is silent", Situation{Members: all{voter, drained, voter, voter, late(silent), behind}}, on(StepRemove, 5)},
+		{"a drained voter that is late itself goes", Situation{Members: all{voter, late(drained), voter}}, on(StepRemove, 2)},
+		{"so does an overdue one", Situation{Members: all{voter, {Voting: true, Retiring: true, Drained: true, Overdue: true}, voter, late(suspect)}}, on(StepRemove, 2)},
 		{"a silent non-voter goes", Situation{Members: all{voter, {Silent: true}}}, on(StepRemove, 2)},
 		{"a silent voter stays", Situation{Members: all{voter, voter, silent}}, nil},
 		{"a silent newcomer goes", Situation{Members: all{voter, voter, young(silent)}}, on(StepRemove, 3)},

@@ -22,6 +22,7 @@ type InstanceInfo struct {
 	Voting   bool // it votes in every group
 	CaughtUp bool
 	Suspect  bool // it has not responded lately, but may only be restarting
+	Late     bool // it votes, and has sent no Raft message for an election timeout; it soon responds or becomes Silent
 	Silent   bool // it does not respond
 	Ended    bool // it will never respond: its address is unlisted or answers without it, or some group has removed it
 	Leaving  bool // its instance is shutting down
