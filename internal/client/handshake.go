@@ -49,6 +49,7 @@ func (c *Conn) connect(ctx context.Context, h handshake) (establishedLink, error
 		}
 	}
 	timeouts, warned := 0, false
+	hasSkippedBackoff := false
 	retry := backoff.Exponential{Min: backoff.DefaultMin, Max: 4 * backoff.DefaultMax}
 	for attempts := 0; ; attempts++ {
 		l, err := c.attemptUntilReplica(ctx, h, h.policy.timeout(attempts, timeouts))
@@ -78,6 +79,10 @@ func (c *Conn) connect(ctx context.Context, h handshake) (establishedLink, error
 		if !warned && 2*delay >= retry.Max { // stay quiet at first, since the replica may only be restarting
 			warned = true
 			c.log.Log(ctx, c.levelOfFailedConnect(), "no replica accepts this client yet: trying again", "err", cause)
+		}
+		if errors.Is(err, errClusterChanged) && !hasSkippedBackoff { // the new cluster, or a slot's new owner, has just responded
+			hasSkippedBackoff = true
+			continue
 		}
 		// All clients of a replica that stops reconnect at once, hence the jitter.
 		select {

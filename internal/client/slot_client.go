@@ -132,9 +132,6 @@ func (c *SlotClient) verifyNext(stream link.Stream, w *protocol.Welcome) error {
 		return err
 	}
 	if table != c.tableName {
-		if !c.sessionsLost { // the new owner responds, so skip the backoff, but only once for each reconnect
-			c.RetryNow()
-		}
 		c.tableName, c.sessionsLost, c.hello.Client, c.hello.Secret = table, true, 0, newSecret()
 		return errClusterChanged
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -424,4 +425,28 @@ func TestClientSkipsAnotherClusterOfAnOlderVersion(t *testing.T) {
 			require.NoError(t, h.Validate(simtest.Soon(t)))
 		})
 	}
+}
+
+// The new cluster has just responded, so a backoff would only prolong the outage.
+func TestClientJoinsTheNewClusterWithoutABackoff(t *testing.T) {
+	simtest.RunWithAddressBook(t, "after its lease has ended", func(t *testing.T, b *simtest.AddressBook) {
+		first, second := b.Cluster(nil), b.Cluster(nil)
+		b.Lead(replicasOf(first)...)
+		var mu sync.Mutex
+		var dials []time.Time
+		c := b.Client(link.Route{Dial: func(ctx context.Context) (link.Stream, error) {
+			mu.Lock()
+			dials = append(dials, time.Now())
+			mu.Unlock()
+			return b.Way.Dial(ctx)
+		}})
+		b.Lead(replicasOf(second)...)
+		simtest.Elapse(2 * quorumlock.DefaultSessionTTL)
+		require.True(t, c.Status().Ready)
+
+		mu.Lock()
+		defer mu.Unlock()
+		switched, joined := dials[len(dials)-2], dials[len(dials)-1]
+		require.Zero(t, joined.Sub(switched))
+	})
 }
