@@ -5,7 +5,7 @@ go 1.26.0
 require (
 	github.com/prometheus/client_golang v1.23.2
 	github.com/prometheus/client_model v0.6.2
-	github.com/quorumlock/quorumlock v0.0.0-20270102182222-8ca0b3c5de2e
+	github.com/quorumlock/quorumlock v0.0.0-20270102214238-1def0a92e97a
 	github.com/stretchr/testify v1.12.1
 )
 

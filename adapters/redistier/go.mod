@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/cespare/xxhash/v2 v2.3.0
-	github.com/quorumlock/quorumlock v0.0.0-20270102182222-8ca0b3c5de2e
+	github.com/quorumlock/quorumlock v0.0.0-20270102214238-1def0a92e97a
 	github.com/redis/rueidis v1.0.79
 	github.com/stretchr/testify v1.12.1
 )

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorumlock/adapters/robfigcron
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorumlock v0.0.0-20270102182222-8ca0b3c5de2e
+	github.com/quorumlock/quorumlock v0.0.0-20270102214238-1def0a92e97a
 	github.com/robfig/cron/v3 v3.0.1
 	github.com/stretchr/testify v1.12.1
 )
