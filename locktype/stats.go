@@ -71,7 +71,7 @@ type Stats struct {
 	Elections map[string]ElectionStats
 }
 
-// JobStats describe a scheduled job. Only election.Cron sets other fields than Skips.
+// JobStats describe a scheduled job. Without election.Cron, only Skips, LastSkip and LastUnknown are set.
 type JobStats struct {
 	// LastSuccess is when the last successful run ended, in any process. It is zero if none is known.
 	LastSuccess time.Time
@@ -82,6 +82,15 @@ type JobStats struct {
 	LastDuration time.Duration // gauge: of the last attempt in this process, or 0
 	Failures     uint64        // attempts that failed in this process, and runs that it found abandoned by another
 	Skips        uint64        // planned runs that this process found missed, and that will not be made up
+
+	// LastFailure is when the last run failed for good, in any process. With election.AtLeastOnce, a run fails for good
+	// only when no retry is left. It is zero if no such run is known.
+	LastFailure time.Time `json:",omitzero"`
+	// LastSkip is when this process last added to Skips, or zero.
+	LastSkip time.Time `json:",omitzero"`
+	// LastUnknown is the planned time of the last run that this process found without a record, or zero. Such a run may
+	// have happened, or the job may not have existed then. It is not made up, and does not count in Skips.
+	LastUnknown time.Time `json:",omitzero"`
 }
 
 // ElectionStats describe this process's part in an election.
