@@ -4,14 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"runtime/debug"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -162,96 +159,6 @@ func (r *jobRunner) prepare(ctx context.Context) (cron.Plan, error) {
 	}
 	r.planner.Registered(plan.Registration)
 	return plan, nil
-}
-
-// claim reports whether to make the plan's attempt. A claim that was sent outlasts ctx, or a shutdown would lose its run.
-func (r *jobRunner) claim(ctx context.Context, hold *quorumlock.Hold, plan *cron.Plan) (won bool, err error) {
-	if err := ctx.Err(); err != nil || plan.Claim == 0 {
-		return err == nil && plan.Run != 0, err
-	}
-	detached, stop := r.detach(ctx)
-	defer stop()
-	detached, cancel := hold.Context(detached)
-	defer cancel()
-	if r.planner.AtLeastOnce {
-		return r.node.ClaimTick(detached, r.name, plan.Claim)
-	}
-	won, _, err = impl(r.node).ClaimRun(detached, r.name, cron.Time(plan.Claim))
-	if errors.Is(err, node.ErrSkipped) {
-		if plan.Run != 0 { // the cluster was replaced after the plan
-			r.reportMiss(cron.Miss{Runs: cron.Runs{First: plan.Run, Last: plan.Run, Count: 1}, Cause: err})
-		}
-		return false, nil
-	}
-	return won, err
-}
-
-// attempt calls the job, and returns the mark of its outcome.
-func (r *jobRunner) attempt(ctx context.Context, hold *quorumlock.Hold, plan *cron.Plan) (mark string) {
-	planned, next := cron.Time(plan.Run), cron.Time(r.planner.Schedule.Next(plan.Run))
-	r.planner.Settle(plan.Run)
-	r.updateStats(func(s *quorumlock.JobStats) {
-		if plan.Claim != 0 && s.Due.Equal(planned) { // a long run is not overdue
-			s.Due = next
-		}
-	})
-	err := hold.Err()
-	if err == nil {
-		r.log.Debug("run began", "planned", planned, "token", hold.Token())
-		if !next.IsZero() {
-			defer r.env.Clock.AfterFunc(next.Sub(planned), func() {
-				r.log.Warn("a run takes longer than its interval, and blocks the next", "planned", planned)
-			}).Stop()
-		}
-		began := r.env.LeaseClock()
-		err = errors.Join(r.call(ctx, planned, hold.Token()), hold.Err())
-		if err != nil && ctx.Err() != nil && hold.Err() == nil {
-			err = fmt.Errorf("the ctx of Cron ended, as in a shutdown: %w", err)
-		}
-		r.updateStats(func(s *quorumlock.JobStats) { s.LastDuration = r.env.LeaseClock() - began })
-	}
-	if err != nil {
-		r.reportFailure(plan.Run, err)
-		return cron.FailedMark
-	}
-	return cron.SucceededMark
-}
-
-// call recovers from a panic, which would otherwise end one process after the other.
-func (r *jobRunner) call(ctx context.Context, planned time.Time, token fencing.Token) (err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			err = fmt.Errorf("panic: %v\n%s", v, debug.Stack())
-		}
-	}()
-	return r.job(ctx, planned, token)
-}
-
-func (r *jobRunner) reportFailure(planned int64, err error) {
-	r.lastFailure = planned
-	r.log.Error("run failed", "planned", cron.Time(planned), "err", err)
-	r.updateStats(func(s *quorumlock.JobStats) { s.Failures++ })
-}
-
-func (r *jobRunner) reportMiss(m cron.Miss) {
-	if m.Count == 0 {
-		return
-	}
-	r.planner.Settle(m.Last)
-	r.log.Warn("runs skipped", "runs", m.Count, "first", cron.Time(m.First), "last", cron.Time(m.Last), "err", m.Cause)
-	r.updateStats(func(s *quorumlock.JobStats) { s.Skips += m.Count })
-}
-
-func (r *jobRunner) updateStats(update func(*quorumlock.JobStats)) {
-	impl(r.node).JobStats().Update(r.name, update)
-}
-
-// raise raises one of the job's marks to at least tick.
-func (r *jobRunner) raise(ctx context.Context, mark string, tick int64) error {
-	return r.retry(ctx, func() error {
-		_, err := r.node.ClaimTick(ctx, r.name+mark, tick)
-		return err
-	})
 }
 
 // retry calls f until it returns an error that is not retryable, or nil.

@@ -58,22 +58,6 @@ func (c *config) apply(opts []Option) {
 	}
 }
 
-// checkForCron rejects the options of Run, in a config without defaults.
-func (c *config) checkForCron() error {
-	for _, o := range []struct {
-		name  string
-		isSet bool
-	}{
-		{"Retry", c.retry}, {"Value", c.value != ""}, {"Health", c.healthCheck != nil}, {"Grace", c.grace != 0},
-		{"OnIgnored", c.onStuck != nil}, {"Watchdog", c.stuckTerms != nil}, {"Yield", c.acceptYield != nil}, {"PreferNewest", c.preferNewest},
-	} {
-		if o.isSet {
-			return &quorumlock.InvalidError{What: "option", Value: o.name, Rule: "is for Run: Cron accepts Logger, and AtLeastOnce to repeat a failed run"}
-		}
-	}
-	return nil
-}
-
 // Value sets the text that is published with the campaign (the wait for the election's lock) and with each term (period
 // of leadership), such as the leader's address: at most quorumlock.MaxValueLen bytes of UTF-8. Term.SetValue changes it
 // for one term. The dashboard shows a lock as an election if its holder or a waiter publishes a value. Default: the
@@ -152,13 +136,6 @@ func PreferNewest() Option { return func(c *config) { c.preferNewest = true } }
 func Retry(maxBackoff time.Duration) Option {
 	return func(c *config) { c.retry, c.maxBackoff = true, max(maxBackoff, minBackoff) }
 }
-
-// AtLeastOnce makes Cron repeat a run that has failed or whose process has died, until it succeeds or the next run is due.
-// The delay grows from a second to about a minute, and is shorter if runs are less than 10 s apart.
-//
-// The job must be idempotent for each planned time: see fencing.IdempotencyKey. A run that has succeeded is repeated too if
-// the cluster has no record of that. So a new job begins at once, with its last planned time in the past.
-func AtLeastOnce() Option { return func(c *config) { c.atLeastOnce = true } }
 
 var (
 	// ErrStop can be returned by the function passed to Run to stop campaigning. Run then gives up the leadership and

@@ -1,9 +1,6 @@
 package cron
 
-import (
-	"errors"
-	"time"
-)
+import "time"
 
 const (
 	// onTime is for how long after its planned time a run needs no record to prove that no earlier cluster has begun it. It is
@@ -31,19 +28,6 @@ type Plan struct {
 	IsChanged bool // Registration replaces that of another schedule
 }
 
-// A Miss is a number of runs that will not be made up. It is zero if there are none.
-type Miss struct {
-	Runs
-	Cause error
-}
-
-// The causes of missed runs.
-var (
-	errReplaced  = errors.New("a later run is due, after an outage or a long run")
-	errChanged   = errors.New("the schedule has changed since then, and the earlier one may not have planned them")
-	errUncertain = errors.New("this cluster cannot know whether an earlier one ran them, which is also so in a first deployment")
-)
-
 // A Planner is one process's knowledge of a job. It outlasts a cluster that loses its record.
 type Planner struct {
 	Schedule    *Schedule
@@ -68,14 +52,6 @@ func (p *Planner) Blocked(r *Record, now int64) (missed Runs, isBlocked bool) {
 		return Runs{}, false
 	}
 	return p.Schedule.between(max(p.Start, p.settled), now), true
-}
-
-// Unrecorded returns the runs that only this process can miss: a younger one has registered the job, and claimed a later run.
-func (p *Planner) Unrecorded(r *Record) Miss {
-	if !p.matches(r.Registration) || r.isRegisteredAhead() {
-		return Miss{}
-	}
-	return p.miss(max(p.Start, p.settled), min(r.Registration.Since, r.last()-1), errUncertain)
 }
 
 // Plan returns what is to do for a job that is not blocked, and JobStats.Due. Unless r was read under the job's lock, it only
@@ -197,31 +173,4 @@ func (p *Planner) planAtLeastOnce(plan *Plan, r *Record, after, succeeded, now i
 	} else if r.last() > succeeded {
 		plan.Run, plan.Backoff = r.last(), p.backoff(r, now)
 	}
-}
-
-// backoff returns the time until the next retry. Retries count from the first failure, so that more processes do not make
-// them more frequent, and restarts do not postpone them.
-func (p *Planner) backoff(r *Record, now int64) time.Duration {
-	var elapsed time.Duration
-	if r.Failed.Tick == r.last() {
-		elapsed = max(Time(now).Sub(r.Failed.ClaimedAt), 0)
-	}
-	unit := max(p.Schedule.Unit(r.last()), time.Millisecond)
-	step := unit
-	for 2*step <= elapsed && step < maxBackoff*unit {
-		step *= 2
-	}
-	delay := step - elapsed%step
-	if next := p.Schedule.Next(now); next != 0 {
-		delay = min(delay, Time(next).Sub(Time(now)))
-	}
-	return delay
-}
-
-// miss gives up the runs in (after, until].
-func (p *Planner) miss(after, until int64, cause error) Miss {
-	if runs := p.Schedule.between(after, until); runs.Count > 0 {
-		return Miss{runs, cause}
-	}
-	return Miss{}
 }
