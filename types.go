@@ -237,8 +237,10 @@ type NameCount = locktype.NameCount
 //
 // LastSuccess is when the last successful run ended, in any process. Due is the next planned time after that run, so it
 // stays in the past while the job is overdue. LastDuration is the length of the last attempt in this process. Failures
-// and Skips count the failed attempts and missed runs that this process has seen. [locktype.JobStats] has the
-// declaration.
+// and Skips count the failed attempts and missed runs that this process has seen.
+//
+// LastFailure is when a run last failed with no retry left, in any process. LastSkip is when Skips last grew. LastUnknown
+// is the planned time of the last run without a record, which may have happened. [locktype.JobStats] has the declaration.
 type JobStats = locktype.JobStats
 
 // ElectionStats describe this process's part in an election.

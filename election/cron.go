@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"log/slog"
 	"strings"
 	"time"
 
@@ -37,13 +36,15 @@ func Every(interval time.Duration) Schedule { return cron.Every(interval) }
 // spreads jobs over the processes.
 //
 // Each run happens at most once, unless [AtLeastOnce] is set. After an outage or a long run, the latest missed run is
-// made up if it is certain that nobody began it. Other missed runs are skipped. Failures and skips are logged, and
-// counted in quorumlock.Stats.Jobs. The log is that of the option [Logger], or else the node's, or else slog.Default.
-// No other option applies.
+// made up if it is certain that nobody began it, and if [StartingDeadline] allows. Other missed runs are skipped. Failures
+// and skips are logged (see [Logger]), and counted in quorumlock.Stats.Jobs.
 //
-// When ctx ends, Cron waits for job, and up to 5 s each for a claim in flight and to record the outcome. Its error then
-// matches ctx's error. It returns nil after the schedule's last run. It also returns the errors that a retry cannot fix,
-// such as ErrInvalid, ErrDenied, ErrTooManyJobs and ErrClosed.
+// A service should pass [Drain], so that a run in progress outlasts ctx and survives a deploy. When ctx ends, Cron waits
+// for job, and up to 5 s each for a claim in flight and to record the outcome. Its error then matches ctx's error.
+//
+// Cron returns nil after the schedule's last run. If a run was lost, the job then stays in Stats.Jobs for an hour. Cron
+// also returns the errors that a retry cannot fix, such as ErrInvalid, ErrDenied and ErrClosed. It returns
+// ErrTooManyJobs only for a job that the cluster does not know yet.
 func Cron(ctx context.Context, node *quorumlock.Node, name string, schedule Schedule,
 	job func(ctx context.Context, planned time.Time, token fencing.Token) error, opts ...Option) (err error) {
 	defer func() {
@@ -69,10 +70,7 @@ func Cron(ctx context.Context, node *quorumlock.Node, name string, schedule Sche
 	if err != nil {
 		return err
 	}
-	if c.log == nil && m.Log.Handler() == slog.DiscardHandler {
-		c.log = slog.Default() // the job's errors go nowhere else
-	}
-	log := logqueue.New(cmp.Or(c.log, m.Log)).With("job", name)
+	log := newLogger(c.log, node).With("job", name)
 	defer logqueue.Flush(log, logFlushTimeout)
 	stats := impl(node).JobStats()
 	defer stats.Retain(name)()
@@ -80,10 +78,12 @@ func Cron(ctx context.Context, node *quorumlock.Node, name string, schedule Sche
 		log.Warn("this node already has a job of this name, and each run goes to only one of them")
 	}
 
-	r := &jobRunner{node: node, env: m.Env, name: name, job: job, log: log, planner: cron.Planner{Schedule: checked, AtLeastOnce: c.atLeastOnce}}
+	planner := cron.Planner{Schedule: checked, AtLeastOnce: c.atLeastOnce, Deadline: valueOf(c.startingDeadline), MaxAttempts: valueOf(c.maxAttempts)}
+	r := &jobRunner{node: node, env: m.Env, name: name, job: job, log: log, planner: planner, drain: valueOf(c.drain)}
 	if err := r.loop(ctx); err != nil {
 		return cmp.Or(ctx.Err(), err)
 	}
+	r.keepFinalStats()
 	return nil
 }
 

@@ -1,15 +1,62 @@
 package election
 
-import "github.com/quorumlock/quorumlock"
+import (
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/cron"
+)
+
+// Drain gives a run that is in progress this much time to finish after the ctx of Cron has ended, as it does in a deploy.
+// The run keeps its lock meanwhile, and no further run is claimed. The loss of the lock still cancels the run at once.
+//
+// The node must stay open until Cron has returned. app.Serve waits 10 s for that, so pass at most 8 s there.
+// Default: 0, which cancels the run together with ctx.
+func Drain(timeout time.Duration) Option { return func(c *config) { c.drain = &timeout } }
+
+// StartingDeadline makes Cron skip a run that cannot start within this time after its planned time, like
+// startingDeadlineSeconds of a Kubernetes CronJob. With [AtLeastOnce], no retry or repeat starts after the deadline either.
+// The deadline does not cancel a run that has started.
+//
+// It must be at least a second. Allow a minute or more, so that a run survives a failover. Default: a run can start
+// until the next run is due.
+func StartingDeadline(deadline time.Duration) Option {
+	return func(c *config) { c.startingDeadline = &deadline }
+}
 
 // AtLeastOnce makes Cron repeat a run that has failed or whose process has died, until it succeeds or the next run is due.
-// The delay grows from a second to about a minute, and is shorter if runs are less than 10 s apart.
+// The delay grows from a second to about a minute, and is shorter if runs are less than 10 s apart. A run may be what
+// kills its process, so the delay is 5 minutes after the second death without a success, and then doubles up to an hour.
+// A process that stops leaves the retry to the newest process, as with [PreferNewest].
 //
 // The job must be idempotent for each planned time: see fencing.IdempotencyKey. A run that has succeeded is repeated too if
-// the cluster has no record of that. So a new job begins at once, with its last planned time in the past.
+// the cluster has no record of that. So a new job begins at once, with its last planned time in the past. Cron logs a
+// warning in both cases, and [StartingDeadline] limits how late they can happen.
 func AtLeastOnce() Option { return func(c *config) { c.atLeastOnce = true } }
 
-// checkForCron rejects the options of Run, in a config without defaults.
+// MaxAttempts limits how often [AtLeastOnce] starts each run, in all processes together. Every attempt counts: the first,
+// one that a deploy interrupts, and one whose process dies. The count is part of the job's record, and is lost with it.
+// The limit must be from 1 to 32,767. Default: no limit.
+func MaxAttempts(limit int) Option { return func(c *config) { c.maxAttempts = &limit } }
+
+// checkForRun rejects the options of Cron.
+func (c *config) checkForRun() error {
+	switch {
+	case c.atLeastOnce:
+		return check.Invalid("option", "AtLeastOnce", "is for Cron: use Retry with Run")
+	case c.drain != nil:
+		return check.Invalid("option", "Drain", "is for Cron: Run keeps the lock until its function has returned")
+	case c.startingDeadline != nil:
+		return check.Invalid("option", "StartingDeadline", "is for Cron")
+	case c.maxAttempts != nil:
+		return check.Invalid("option", "MaxAttempts", "is for Cron")
+	}
+	return nil
+}
+
+// checkForCron rejects the options of Run and invalid values, in a config without defaults.
 func (c *config) checkForCron() error {
 	for _, o := range []struct {
 		name  string
@@ -19,8 +66,30 @@ func (c *config) checkForCron() error {
 		{"OnIgnored", c.onStuck != nil}, {"Watchdog", c.stuckTerms != nil}, {"Yield", c.acceptYield != nil}, {"PreferNewest", c.preferNewest},
 	} {
 		if o.isSet {
-			return &quorumlock.InvalidError{What: "option", Value: o.name, Rule: "is for Run: Cron accepts Logger, and AtLeastOnce to repeat a failed run"}
+			return &quorumlock.InvalidError{What: "option", Value: o.name, Rule: "is for Run: Cron accepts Logger, Drain, StartingDeadline, and AtLeastOnce with MaxAttempts to repeat a failed run"}
 		}
 	}
+	// The lower bounds catch a number without its unit.
+	if d := valueOf(c.drain); d != 0 && d < time.Millisecond {
+		return check.Invalid("option", fmt.Sprintf("Drain(%v)", d), "must be 0 or at least a millisecond, such as 8*time.Second")
+	}
+	if d := c.startingDeadline; d != nil && *d < time.Second {
+		return check.Invalid("option", fmt.Sprintf("StartingDeadline(%v)", *d), "must be at least a second, such as time.Hour")
+	}
+	switch limit := c.maxAttempts; {
+	case limit == nil:
+	case *limit < 1 || *limit > cron.MaxAttempts:
+		return check.Invalid("option", fmt.Sprintf("MaxAttempts(%d)", *limit), fmt.Sprintf("must be from 1 to %d", cron.MaxAttempts))
+	case !c.atLeastOnce:
+		return check.Invalid("option", fmt.Sprintf("MaxAttempts(%d)", *limit), "needs AtLeastOnce, without which each run has one attempt")
+	}
 	return nil
+}
+
+// valueOf returns the value of an option, or zero if it was not given.
+func valueOf[T any](option *T) (value T) {
+	if option != nil {
+		value = *option
+	}
+	return value
 }

@@ -41,6 +41,7 @@ var eachMinute = election.Every(time.Minute)
 type cronJob struct {
 	t    *testing.T
 	work func(ctx context.Context, a attempt) error // may be nil
+	opts []election.Option                          // for every call of Cron
 
 	mu       sync.Mutex
 	attempts []attempt
@@ -56,6 +57,7 @@ type attempt struct {
 // start calls Cron at each node until stop is called.
 func (j *cronJob) start(schedule election.Schedule, opt election.Option, nodes ...*quorumlock.Node) (stop func()) {
 	ctx, cancel := context.WithCancel(j.t.Context())
+	opts := append([]election.Option{opt, election.Logger(slog.New(slog.NewTextHandler(j, nil)))}, j.opts...)
 	var calls sync.WaitGroup
 	for _, n := range nodes {
 		calls.Go(func() {
@@ -68,7 +70,7 @@ func (j *cronJob) start(schedule election.Schedule, opt election.Option, nodes .
 					return nil
 				}
 				return j.work(ctx, a)
-			}, opt, election.Logger(slog.New(slog.NewTextHandler(j, nil))))
+			}, opts...)
 			assert.True(j.t, ctx.Err() != nil && errors.Is(err, ctx.Err()) || errors.Is(err, quorumlock.ErrClosed), "Cron returned %v", err)
 		})
 	}
@@ -259,7 +261,7 @@ func TestCronRecordsARunThatEndsDuringAShutdown(t *testing.T) {
 		stop()
 		advanceTo(50)
 		require.Equal(t, []int{0}, j.planned())
-		require.Empty(t, j.logged())
+		require.Regexp(t, `^.*the job is new.*\n$`, j.logged())
 	})
 }
 
@@ -269,7 +271,7 @@ func TestCronWithAChangedSchedule(t *testing.T) {
 	for name, c := range map[string]struct {
 		schedule election.Schedule
 		want     []int
-		skips    uint64
+		unknown  int
 	}{
 		"moved":      {moved, []int{60, 120, 140, 200}, 1},
 		"more often": {election.Every(20 * time.Second), []int{60, 120, 140, 200}, 2},
@@ -284,7 +286,8 @@ func TestCronWithAChangedSchedule(t *testing.T) {
 					advanceTo(125)
 					stopOld()
 					advanceTo(150)
-					assert.Equal(t, quorumlock.JobStats{Skips: c.skips}, totals(nodes...), "the earlier schedule may have planned them too")
+					assert.Zero(t, totals(nodes...))
+					assert.Contains(t, j.logged(), fmt.Sprintf(`no record of earlier runs" job=report runs=%d `, c.unknown))
 					stop()
 
 					advanceTo(210)
@@ -369,12 +372,16 @@ func TestCronAfterAFoundingWithoutSurvivors(t *testing.T) {
 				advanceTo(85)
 				if opt == nil {
 					require.Empty(t, j.planned())
-					require.Equal(t, quorumlock.JobStats{Skips: 1}, totals(c.Node(1)))
+					require.Equal(t, second(60), c.Node(1).Stats().Jobs["report"].LastUnknown)
+					require.NotContains(t, j.logged(), "WARN")
 				} else {
 					require.Equal(t, []int{60}, j.planned())
-					require.Zero(t, totals(c.Node(1)))
+					require.Regexp(t, "WARN.*may already have happened", j.logged())
 				}
-				require.Equal(t, opt == nil, onlyJob(t, c.Node(1)).Skipped)
+				require.Zero(t, totals(c.Node(1)))
+				jobs, err := c.Node(1).Jobs(t.Context(), "")
+				require.NoError(t, err)
+				require.False(t, slices.ContainsFunc(jobs, func(j quorumlock.JobInfo) bool { return j.Skipped }))
 				require.Equal(t, second(120), c.Node(1).Stats().Jobs["report"].Due)
 			})
 		})

@@ -3,7 +3,7 @@
 //
 //	err := election.Run(ctx, node, "exporter", func(ctx context.Context, term *election.Term) error {
 //		return export(ctx, term.Token()) // until ctx ends
-//	}, election.Retry(30*time.Second), election.Logger(slog.Default()))
+//	}, election.Retry(30*time.Second))
 //
 // Without Retry, Run returns the function's error. A service that exits on that error loses one leader's process after
 // the other, and soon its quorum.

@@ -13,57 +13,122 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 )
 
+// An outcome is the result of an attempt. It is zero if no attempt was made.
+type outcome struct {
+	cron.Attempt
+	succeeded bool
+}
+
+// attempt claims the plan's attempt, and makes it. The job's own error is only reported.
+func (r *jobRunner) attempt(ctx context.Context, hold *quorumlock.Hold, plan *cron.Plan) (outcome, error) {
+	a := plan.Attempt
+	won, err := r.claim(ctx, hold, plan)
+	isRetry := plan.Claim == 0
+	cannotBeClaimed := errors.Is(err, quorumlock.ErrTooManyJobs) || isRetry && isRefused(cron.AttemptMark, err)
+	switch {
+	case cannotBeClaimed && a.Run == 0: // the claim was only to show a skipped run
+		return outcome{}, nil
+	case cannotBeClaimed: // the attempt fails, and the service goes on
+	case !won || a.Run == 0:
+		return outcome{}, err
+	case r.planner.IsTooLate(a.Run, r.now()): // the claim has waited for the cluster, or the process was paused
+		err = cron.ErrTooLate
+	default:
+		err = r.run(ctx, hold, plan)
+	}
+	r.planner.Settle(a.Run)
+	if err != nil {
+		r.reportFailure(a, err)
+	}
+	return outcome{Attempt: a, succeeded: err == nil}, nil
+}
+
 // claim reports whether to make the plan's attempt. A claim that was sent outlasts ctx, or a shutdown would lose its run.
 func (r *jobRunner) claim(ctx context.Context, hold *quorumlock.Hold, plan *cron.Plan) (won bool, err error) {
-	if err := ctx.Err(); err != nil || plan.Claim == 0 {
-		return err == nil && plan.Run != 0, err
+	run := plan.Attempt.Run
+	if err := ctx.Err(); err != nil || plan.Claim == 0 && run == 0 {
+		return false, err
 	}
 	detached, stop := r.detach(ctx)
 	defer stop()
 	detached, cancel := hold.Context(detached)
 	defer cancel()
+	if plan.Claim == 0 {
+		return r.claimRetry(detached, plan.Attempt)
+	}
 	if r.planner.AtLeastOnce {
 		return r.node.ClaimTick(detached, r.name, plan.Claim)
 	}
 	won, _, err = impl(r.node).ClaimRun(detached, r.name, cron.Time(plan.Claim))
 	if errors.Is(err, node.ErrSkipped) {
-		if plan.Run != 0 { // the cluster was replaced after the plan
-			r.reportMiss(cron.Miss{Runs: cron.Runs{First: plan.Run, Last: plan.Run, Count: 1}, Cause: err})
+		if run != 0 { // the cluster was replaced after the plan
+			r.reportMiss(cron.Miss{Runs: cron.Runs{First: run, Last: run, Count: 1}, Cause: err})
 		}
 		return false, nil
 	}
 	return won, err
 }
 
-// attempt calls the job, and returns the mark of its outcome.
-func (r *jobRunner) attempt(ctx context.Context, hold *quorumlock.Hold, plan *cron.Plan) (mark string) {
-	planned, next := cron.Time(plan.Run), cron.Time(r.planner.Schedule.Next(plan.Run))
-	r.planner.Settle(plan.Run)
+// claimRetry records a retry before it begins, so that it counts even if it kills the process.
+func (r *jobRunner) claimRetry(ctx context.Context, a cron.Attempt) (won bool, err error) {
+	if r.planner.MaxAttempts > 0 {
+		return r.raise(ctx, cron.AttemptMark, a.Tick())
+	}
+	// Without a limit, a retry that cannot be counted is better than none.
+	err = r.record(ctx, cron.AttemptMark, a.Tick())
+	return err == nil, err
+}
+
+// run calls the job for an attempt that was claimed.
+func (r *jobRunner) run(ctx context.Context, hold *quorumlock.Hold, plan *cron.Plan) error {
+	if err := hold.Err(); err != nil {
+		return err
+	}
+	planned := cron.Time(plan.Attempt.Run)
+	next := cron.Time(r.planner.Schedule.Next(plan.Attempt.Run))
 	r.updateStats(func(s *quorumlock.JobStats) {
 		if plan.Claim != 0 && s.Due.Equal(planned) { // a long run is not overdue
 			s.Due = next
 		}
 	})
-	err := hold.Err()
-	if err == nil {
-		r.log.Debug("run began", "planned", planned, "token", hold.Token())
-		if !next.IsZero() {
-			defer r.env.Clock.AfterFunc(next.Sub(planned), func() {
-				r.log.Warn("a run takes longer than its interval, and blocks the next", "planned", planned)
-			}).Stop()
-		}
-		began := r.env.LeaseClock()
-		err = errors.Join(r.call(ctx, planned, hold.Token()), hold.Err())
-		if err != nil && ctx.Err() != nil && hold.Err() == nil {
-			err = fmt.Errorf("the ctx of Cron ended, as in a shutdown: %w", err)
-		}
-		r.updateStats(func(s *quorumlock.JobStats) { s.LastDuration = r.env.LeaseClock() - began })
+	if plan.MayRepeat {
+		r.reportRepeat(plan.Attempt.Run)
 	}
-	if err != nil {
-		r.reportFailure(plan.Run, err)
-		return cron.FailedMark
+	r.log.Debug("run began", "planned", planned, "token", hold.Token())
+	if !next.IsZero() {
+		defer r.env.Clock.AfterFunc(next.Sub(planned), func() {
+			r.log.Warn("a run takes longer than its interval, and blocks the next", "planned", planned)
+		}).Stop()
 	}
-	return cron.SucceededMark
+
+	draining, stop := r.withDrain(ctx, planned)
+	defer stop()
+	jobCtx, cancel := hold.Context(draining)
+	defer cancel()
+	began := r.env.LeaseClock()
+	err := errors.Join(r.call(jobCtx, planned, hold.Token()), hold.Err())
+	r.updateStats(func(s *quorumlock.JobStats) { s.LastDuration = r.env.LeaseClock() - began })
+	if err != nil && draining.Err() != nil && hold.Err() == nil {
+		return fmt.Errorf("the ctx of Cron ended, as in a shutdown, and election.Drain gave the run %v to finish: %w", r.drain, err)
+	}
+	return err
+}
+
+// withDrain returns a context that outlasts ctx by the time of the option Drain.
+func (r *jobRunner) withDrain(ctx context.Context, planned time.Time) (draining context.Context, stop func()) {
+	if r.drain == 0 {
+		return ctx, func() {}
+	}
+	draining, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	unregister := context.AfterFunc(ctx, func() {
+		r.log.Info("waiting for a run to finish before stopping", "planned", planned, "for", r.drain)
+		_ = sleep(draining, r.drain)
+		cancel(context.Cause(ctx))
+	})
+	return draining, func() {
+		unregister()
+		cancel(nil)
+	}
 }
 
 // call recovers from a panic, which would otherwise end one process after the other.

@@ -1,11 +1,88 @@
 package election
 
-import "context"
+import (
+	"context"
+	"errors"
+	"slices"
 
-// raise raises one of the job's marks to at least tick.
-func (r *jobRunner) raise(ctx context.Context, mark string, tick int64) error {
-	return r.retry(ctx, func() error {
-		_, err := r.node.ClaimTick(ctx, r.name+mark, tick)
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/pkg/cron"
+)
+
+// raise raises one of the job's marks to at least tick, and reports whether this call has changed the mark.
+func (r *jobRunner) raise(ctx context.Context, mark string, tick int64) (won bool, err error) {
+	err = r.retry(ctx, func() (err error) {
+		won, err = r.node.ClaimTick(ctx, r.name+mark, tick)
 		return err
 	})
+	return won, err
+}
+
+// register stores the plan's registration. Memory cannot stand in for it, since at most once relies on it.
+func (r *jobRunner) register(ctx context.Context, plan *cron.Plan) error {
+	if plan.IsChanged {
+		r.log.Warn("the job's schedule has changed, or differs between processes")
+	}
+	if _, err := r.raise(ctx, cron.ScheduleMark, plan.Registration.Tick()); err != nil {
+		return err
+	}
+	r.planner.Registered(plan.Registration, r.now())
+	return nil
+}
+
+// record raises a mark, or keeps it in memory if the cluster refuses it. An error would end Cron in every process.
+func (r *jobRunner) record(ctx context.Context, mark string, tick int64) error {
+	_, err := r.raise(ctx, mark, tick)
+	if !isRefused(mark, err) {
+		return err
+	}
+	if _, isKnown := r.unstored[mark]; !isKnown {
+		r.log.Error("the cluster cannot record how this job's runs end, so other processes take them for failed", "err", err)
+	}
+	if r.unstored == nil {
+		r.unstored = make(map[string]quorumlock.JobInfo)
+	}
+	r.unstored[mark] = quorumlock.JobInfo{Name: r.name + mark, Tick: tick, ClaimedAt: cron.Time(r.now())}
+	return nil
+}
+
+// isRefused reports whether the cluster will not store a mark, although the job may run. Permissions that were written
+// for an earlier release may lack AttemptMark.
+func isRefused(mark string, err error) bool {
+	return errors.Is(err, quorumlock.ErrTooManyJobs) || mark == cron.AttemptMark && errors.Is(err, quorumlock.ErrDenied)
+}
+
+// withUnstored adds the marks that only this process knows to the cluster's registers.
+func (r *jobRunner) withUnstored(registers []quorumlock.JobInfo) []quorumlock.JobInfo {
+	for mark, own := range r.unstored {
+		switch i := slices.IndexFunc(registers, func(stored quorumlock.JobInfo) bool { return stored.Name == own.Name }); {
+		case i < 0:
+			registers = append(registers, own)
+		case registers[i].Tick < own.Tick:
+			registers[i] = own
+		default:
+			delete(r.unstored, mark)
+		}
+	}
+	return registers
+}
+
+func (r *jobRunner) recordOutcome(ctx context.Context, result outcome) error {
+	switch {
+	case result.Run == 0:
+		return nil
+	case result.succeeded:
+		return r.record(ctx, cron.SucceededMark, result.Run)
+	}
+	return r.recordFailure(ctx, result.Attempt, cron.Failed)
+}
+
+// recordFailure raises FailedMark last, since that mark alone would hide a death in a first attempt.
+func (r *jobRunner) recordFailure(ctx context.Context, a cron.Attempt, state cron.AttemptState) error {
+	if r.planner.AtLeastOnce {
+		if err := r.record(ctx, cron.AttemptMark, a.Ended(state).Tick()); err != nil {
+			return err
+		}
+	}
+	return r.record(ctx, cron.FailedMark, a.Run)
 }

@@ -27,9 +27,13 @@ type jobRunner struct {
 	job     func(context.Context, time.Time, fencing.Token) error
 	log     *slog.Logger
 	planner cron.Planner
+	drain   time.Duration
 
-	began       time.Duration // by the lease clock
-	lastFailure int64         // the last run that this process has reported as failed
+	began       time.Duration                 // by the lease clock
+	lastFailure cron.Attempt                  // the last attempt that this process has reported as failed
+	lastGivenUp int64                         // the last run that it has reported as given up
+	lastRepeat  int64                         // the last run that it has reported as a possible repeat
+	unstored    map[string]quorumlock.JobInfo // by suffix: the marks that the cluster has refused to store
 }
 
 // loop takes the job's lock whenever something is to do. So it also queues behind another process's run, and learns of its end.
@@ -79,7 +83,7 @@ func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
 	if start := now - (r.env.LeaseClock() - r.began).Milliseconds(); cron.Time(start).Sub(cron.Time(r.planner.Start)).Abs() > clockCheckInterval {
 		r.planner.Start = start // at first, and after the clock was set
 	}
-	record := cron.RecordOf(r.name, registers, now-min(n.ClockLead(), 0).Milliseconds())
+	record := cron.RecordOf(r.name, r.withUnstored(registers), now-min(n.ClockLead(), 0).Milliseconds())
 	record.MayBeRestored = mayBeRestored
 	if missed, isBlocked := r.planner.Blocked(&record, now); isBlocked {
 		r.reportMiss(cron.Miss{Runs: missed, Cause: &quorumlock.TickError{Job: r.name, Planned: cron.Time(missed.Last), Now: cron.Time(now), Last: record.Latest()}})
@@ -91,6 +95,7 @@ func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
 	r.updateStats(func(s *quorumlock.JobStats) {
 		s.Due, s.LastSuccess = cron.Time(due), cmp.Or(record.Succeeded.ClaimedAt, s.LastSuccess)
 	})
+	r.reportFinalFailure(r.planner.FailedForGood(&record, &plan))
 	return plan, r.planner.Schedule.Err()
 }
 
@@ -102,28 +107,12 @@ func (r *jobRunner) withLock(ctx context.Context) error {
 	}
 	holdCtx, cancel := hold.Context(ctx)
 	defer cancel()
-	plan, err := r.prepare(holdCtx)
-	if err == nil && plan.Backoff > 0 { // under the lock, so that the others wait too
-		if err = r.sleep(holdCtx, plan.Backoff); err == nil {
-			plan, err = r.prepare(holdCtx)
-		}
-	}
-	var mark string // of the attempt's outcome
-	defer func() {
-		detached, stop := r.detach(ctx)
-		defer stop()
-		if mark != "" {
-			if err := r.raise(detached, mark, plan.Run); err != nil {
-				r.log.Warn("the outcome of a run was not recorded", "planned", cron.Time(plan.Run), "err", err)
-			}
-		}
-		_ = hold.Release(detached) // it continues in the background
-	}()
+	var result outcome
+	defer func() { r.finish(ctx, hold, result) }()
+
+	plan, err := r.awaitTurn(holdCtx)
 	if err == nil {
-		var won bool
-		if won, err = r.claim(ctx, hold, &plan); won {
-			mark = r.attempt(holdCtx, hold, &plan)
-		}
+		result, err = r.attempt(ctx, hold, &plan)
 	}
 	if err != nil {
 		return cmp.Or(hold.Err(), err)
@@ -131,34 +120,81 @@ func (r *jobRunner) withLock(ctx context.Context) error {
 	return nil
 }
 
-// prepare carries out a plan up to its backoff. Each report precedes the write that hides its cause from other processes.
+// awaitTurn returns a plan whose delays have passed. It waits under the job's lock, so that the other processes wait too.
+func (r *jobRunner) awaitTurn(ctx context.Context) (cron.Plan, error) {
+	var hasWarned, hasBackedOff bool
+	for {
+		plan, err := r.prepare(ctx)
+		switch {
+		case err != nil:
+		case plan.NotBefore != 0:
+			until := cron.Time(plan.NotBefore)
+			if !hasWarned {
+				hasWarned = true
+				r.log.Warn("a retry is delayed, because processes keep dying while they run this job", "planned", cron.Time(plan.Attempt.Run), "until", until)
+			}
+			// Planning again also notices ForgetJob, with which an operator ends the delay.
+			err = r.sleep(ctx, min(until.Sub(cron.Time(r.now())), clockCheckInterval))
+		case plan.Backoff > 0 && !hasBackedOff:
+			hasBackedOff = true
+			err = r.sleep(ctx, plan.Backoff)
+		default:
+			return plan, nil
+		}
+		if err != nil {
+			return plan, err
+		}
+	}
+}
+
+// prepare carries out a plan up to its delays. Each report precedes the write that hides its cause from other processes.
 func (r *jobRunner) prepare(ctx context.Context) (cron.Plan, error) {
 	plan, err := r.plan(ctx)
 	if err != nil {
 		return plan, err
 	}
-	if plan.Abandoned != 0 && plan.Abandoned != r.lastFailure {
-		r.reportFailure(plan.Abandoned, errAbandoned)
+	if abandoned := plan.Abandoned; abandoned.Run != 0 {
+		if err := r.endAbandoned(ctx, abandoned); err != nil {
+			return plan, err
+		}
+		return r.prepare(ctx)
 	}
 	r.reportMiss(plan.Unexpected)
 	r.reportMiss(plan.Missed)
-	switch {
-	case plan.Adopted != 0:
-		err = r.raise(ctx, cron.SucceededMark, plan.Adopted)
-	case plan.Abandoned != 0:
-		err = r.raise(ctx, cron.FailedMark, plan.Abandoned)
+	if plan.Adopted != 0 {
+		err = r.record(ctx, cron.SucceededMark, plan.Adopted)
 	}
-	if err != nil || plan.Registration == (cron.Registration{}) {
-		return plan, err
+	if err == nil && plan.Registration != (cron.Registration{}) {
+		err = r.register(ctx, &plan)
 	}
-	if plan.IsChanged {
-		r.log.Warn("the job's schedule has changed, or differs between processes")
+	if err == nil && plan.TooLate.Run != 0 {
+		err = r.record(ctx, cron.AttemptMark, plan.TooLate.Tick())
 	}
-	if err := r.raise(ctx, cron.ScheduleMark, plan.Registration.Tick()); err != nil {
-		return plan, err
+	return plan, err
+}
+
+// endAbandoned records the end of an attempt whose process has left no outcome.
+func (r *jobRunner) endAbandoned(ctx context.Context, a cron.Attempt) error {
+	if isReported := a.Run == r.lastFailure.Run && a.Number == r.lastFailure.Number; !isReported {
+		r.reportFailure(a, errAbandoned)
 	}
-	r.planner.Registered(plan.Registration)
-	return plan, nil
+	return r.recordFailure(ctx, a, cron.Died)
+}
+
+// finish records the outcome of an attempt, if there was one, and gives up the job's lock.
+func (r *jobRunner) finish(ctx context.Context, hold *quorumlock.Hold, result outcome) {
+	detached, stop := r.detach(ctx)
+	defer stop()
+	if err := r.recordOutcome(detached, result); err != nil {
+		r.log.Warn("the outcome of a run was not recorded", "planned", cron.Time(result.Run), "err", err)
+	}
+	// A rolling update will also stop the process that has waited longest, and so interrupt its retry.
+	if leavesRetry := ctx.Err() != nil && r.planner.AtLeastOnce && !result.succeeded; leavesRetry {
+		if err := handOverToNewest(detached, r.node, hold); err != nil {
+			r.log.Info("handover to the newest process failed", "err", err)
+		}
+	}
+	_ = hold.Release(detached) // it continues in the background
 }
 
 // retry calls f until it returns an error that is not retryable, or nil.
@@ -204,6 +240,9 @@ func (r *jobRunner) sleepUntil(ctx context.Context, planned int64) error {
 		}
 	}
 	unit := r.planner.Schedule.Unit(planned)
+	if deadline := r.planner.Deadline; deadline > 0 {
+		unit = min(unit, deadline/10)
+	}
 	return r.sleep(ctx, r.env.Jitter.Around(unit)-unit/2)
 }
 

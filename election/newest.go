@@ -18,24 +18,24 @@ const (
 	sessionsTimeout = 250 * time.Millisecond
 )
 
-// handOverToNewest hands the lock of an ended term to the newest candidate that still waits. It does nothing if there
-// is none, if the lock was lost, or if HandOver has chosen a successor. The caller must release the lock afterward.
-func (t *Term) handOverToNewest(ctx context.Context) error {
-	if t.transferTarget.Load() != nil || t.hold.Err() != nil {
+// handOverToNewest hands a lock to the newest candidate that still waits. It does nothing if there
+// is none, or if the lock was lost. The caller must release the lock afterward.
+func handOverToNewest(ctx context.Context, node *quorumlock.Node, hold *quorumlock.Hold) error {
+	if hold.Err() != nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
 	defer cancel()
-	candidates, err := Candidates(ctx, t.node, t.Name())
+	candidates, err := Candidates(ctx, node, hold.Name())
 	if err != nil {
 		return err
 	}
-	// Another Run on this node is probably about to stop too.
-	candidates = slices.DeleteFunc(candidates, func(c Candidate) bool { return c.Session == t.Session() })
-	sortNewestFirst(ctx, t.node, candidates)
+	// Another Run or Cron on this node is probably about to stop too.
+	candidates = slices.DeleteFunc(candidates, func(c Candidate) bool { return c.Session == hold.Session().ID() })
+	sortNewestFirst(ctx, node, candidates)
 	for _, c := range candidates {
-		err := t.hold.HandOver(ctx, c.Session)
-		if withdrew := errors.Is(err, quorumlock.ErrNoWaiter) && t.hold.Err() == nil; !withdrew {
+		err := hold.HandOver(ctx, c.Session)
+		if withdrew := errors.Is(err, quorumlock.ErrNoWaiter) && hold.Err() == nil; !withdrew {
 			return err
 		}
 	}

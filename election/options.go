@@ -13,8 +13,8 @@ import (
 	"github.com/quorumlock/quorumlock"
 )
 
-// An Option configures Run, Campaign or Cron. Campaign uses only Value, and Cron accepts only Logger and AtLeastOnce. A nil
-// Option is ignored.
+// An Option configures Run, Campaign or Cron. Campaign uses only Value. Drain, StartingDeadline, AtLeastOnce and
+// MaxAttempts are for Cron, which otherwise accepts only Logger. A nil Option is ignored.
 //
 // Below, "the lead function" means the function passed to Run.
 type Option func(*config)
@@ -31,7 +31,12 @@ type config struct {
 	preferNewest   bool
 	retry          bool
 	maxBackoff     time.Duration // the longest delay before the next campaign
-	atLeastOnce    bool
+
+	// The options of Cron. A pointer is nil if its option was not given.
+	atLeastOnce      bool
+	drain            *time.Duration
+	startingDeadline *time.Duration
+	maxAttempts      *int
 }
 
 const (
@@ -45,7 +50,7 @@ const (
 
 func newConfig(opts []Option) config {
 	host, _ := os.Hostname() // on error, only the process ID is published
-	c := config{value: host + "/" + strconv.Itoa(os.Getpid()), grace: defaultGrace, maxBackoff: defaultMaxBackoff, log: slog.New(slog.DiscardHandler)}
+	c := config{value: host + "/" + strconv.Itoa(os.Getpid()), grace: defaultGrace, maxBackoff: defaultMaxBackoff}
 	c.apply(opts)
 	return c
 }
@@ -66,8 +71,8 @@ func Value(value string) Option { return func(c *config) { c.value = value } }
 
 // Logger sets the logger for the start and end of terms and for errors that Run handles. As with
 // quorumlock.Options.Logger, the handler runs in its own goroutine: if it blocks, log lines are dropped, but neither a
-// term nor the callback for a stuck lead function (OnIgnored) is delayed. By default, or if log is nil, Run logs
-// nothing. [Cron] has its own default.
+// term nor the callback for a stuck lead function (OnIgnored) is delayed. By default, or if log is nil, Run and Cron
+// use the node's logger. If the node has none, their warnings and errors go to slog.Default.
 func Logger(log *slog.Logger) Option {
 	return func(c *config) {
 		if log != nil {

@@ -54,16 +54,15 @@ func Run(ctx context.Context, node *quorumlock.Node, name string, lead func(ctx 
 		return check.NilError("fn") // this library's errors name every function argument "fn"
 	}
 	r := &runner{node: node, name: name, lead: lead, config: newConfig(opts)}
-	if r.atLeastOnce {
-		return &quorumlock.InvalidError{What: "option", Value: "AtLeastOnce", Rule: "is for Cron: use Retry with Run"}
+	if err := r.checkForRun(); err != nil {
+		return err
 	}
 	if err := check.Name(name); err != nil { // it becomes the label of a metric
 		return errors.Join(err, ctx.Err())
 	}
 	defer impl(node).ElectionStats().Retain(name)()
 	r.backoff = backoff.Exponential{Min: minBackoff, Max: r.maxBackoff}
-	log := logqueue.New(r.log)
-	r.log = log.With("election", name)
+	r.log = newLogger(r.log, node).With("election", name)
 	defer func() { logqueue.Flush(r.log, logFlushTimeout) }()
 	for {
 		start := time.Now()
@@ -148,8 +147,9 @@ func (r *runner) runTerm(ctx context.Context, t *Term) (action, error) {
 		defer cancel()
 		detached, stop := link.WithQuorum(detached, r.node) // do not wait for the release once the quorum is lost
 		defer stop()
-		if r.preferNewest && ctx.Err() != nil {
-			if err := t.handOverToNewest(detached); err != nil {
+		hasSuccessor := t.transferTarget.Load() != nil
+		if r.preferNewest && ctx.Err() != nil && !hasSuccessor {
+			if err := handOverToNewest(detached, r.node, t.hold); err != nil {
 				r.log.Warn("handover to the newest candidate failed", "err", err)
 			}
 		}
@@ -268,7 +268,7 @@ func (r *runner) waitBackoff(ctx context.Context, next action, elapsed time.Dura
 // warn adds a warning to the node's Status until remove is called. An election that all candidates have left has no lock, so
 // the dashboard would not show it at all. The error stays in the log, since readers of the dashboard are not authenticated.
 func (r *runner) warn(cause string) (remove func()) {
-	return impl(r.node).AddWarning(fmt.Sprintf("election %q: %s. The error goes to election.Logger", r.name, cause))
+	return impl(r.node).AddWarning(fmt.Sprintf("election %q: %s. The error is in the log", r.name, cause))
 }
 
 // checkHealth calls the health check once. A late result counts as a failure, even if it is nil.

@@ -15,7 +15,8 @@ type NamedStats[T any] struct {
 
 type statsEntry[T any] struct {
 	stats T
-	refs  int
+	refs  int // of Retain and Keep
+	users int // of Retain
 }
 
 // JobStats returns the source of Stats.Jobs.
@@ -25,15 +26,23 @@ func (n *Node) JobStats() *NamedStats[locktype.JobStats] { return n.jobs }
 func (n *Node) ElectionStats() *NamedStats[locktype.ElectionStats] { return n.elections }
 
 // Retain keeps the statistics of a name until release is called.
-func (s *NamedStats[T]) Retain(name string) (release func()) {
+func (s *NamedStats[T]) Retain(name string) (release func()) { return s.retain(name, 1) }
+
+// Keep is Retain for a job that has ended, and so does not count for IsShared.
+func (s *NamedStats[T]) Keep(name string) (release func()) { return s.retain(name, 0) }
+
+func (s *NamedStats[T]) retain(name string, users int) (release func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := s.entryLocked(name)
 	e.refs++
+	e.users += users
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if e.refs--; e.refs == 0 {
+		e.users -= users
+		e.refs--
+		if e.refs == 0 {
 			delete(s.entries, name)
 		}
 	}
@@ -43,7 +52,7 @@ func (s *NamedStats[T]) Retain(name string) (release func()) {
 func (s *NamedStats[T]) IsShared(name string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.entries[name] != nil && s.entries[name].refs > 1
+	return s.entries[name] != nil && s.entries[name].users > 1
 }
 
 // maxUnretained bounds the names that nothing releases.

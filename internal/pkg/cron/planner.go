@@ -6,8 +6,6 @@ const (
 	// onTime is for how long after its planned time a run needs no record to prove that no earlier cluster has begun it. It is
 	// more than the jitter, and less than it takes to replace a cluster.
 	onTime = 2000
-	// maxBackoff is the longest delay of a retry, in units of Schedule.Unit.
-	maxBackoff = 64
 	// youngCluster is for how long after a founding a job without a record may be an old one, whose process was slow to start.
 	youngCluster = 10 * 60 * 1000
 	// longestRollout is for how long a process takes its schedule for the earlier one, after another was registered.
@@ -16,27 +14,36 @@ const (
 
 // A Plan is what the holder of a job's lock must do, in the order of the fields.
 type Plan struct {
+	Abandoned    Attempt      // report this attempt, record its end, and plan again: it was begun, and has no outcome
 	Adopted      int64        // mark this run as succeeded: it was claimed before the job used election.Cron
-	Abandoned    int64        // report this run, and mark it as failed: it was claimed, and has no outcome
 	Unexpected   Miss         // report this, and call Planner.Settle: the record does not say whether anybody planned it
 	Missed       Miss         // likewise
 	Registration Registration // store this, unless it is zero
+	TooLate      Attempt      // store this, unless it is zero, so that no other process reports the run again
+	NotBefore    int64        // wait until this time, and plan again
 	Backoff      time.Duration
 	Claim        int64
-	Run          int64
+	Attempt      Attempt // make this attempt, unless it is zero. Without a Claim, store it first
 
 	IsChanged bool // Registration replaces that of another schedule
+	MayRepeat bool // the run of Attempt may have succeeded before the job's record was lost
 }
 
 // A Planner is one process's knowledge of a job. It outlasts a cluster that loses its record.
 type Planner struct {
 	Schedule    *Schedule
 	AtLeastOnce bool
-	Start       int64 // this process answers for the runs after this time
+	Deadline    time.Duration // for the start of an attempt, after its planned time; 0 means none
+	MaxAttempts int           // 0 means no limit
+	Start       int64         // this process answers for the runs after this time
 
-	settled   int64        // the runs up to this one have succeeded or been reported
-	succeeded int64        // the last run that is known to have succeeded
-	matching  Registration // the last one that was seen to be of this schedule
+	settled      int64        // the runs up to this one have succeeded or been reported
+	succeeded    int64        // the last run that is known to have succeeded
+	matching     Registration // the last one that was seen to be of this schedule
+	watchedSince int64        // when this process first saw the job registered in a cluster that could run it
+	recovered    int64        // the last run that was seen to succeed after a failure
+	lastDeath    Attempt
+	lastDeathAt  int64
 }
 
 // Settle records that the runs up to planned have been reported.
@@ -48,6 +55,7 @@ func (p *Planner) Blocked(r *Record, now int64) (missed Runs, isBlocked bool) {
 	if p.Start = min(p.Start, now); p.settled > r.limit {
 		p.settled, p.succeeded = now, min(p.succeeded, now)
 	}
+	p.watchedSince = min(p.watchedSince, now)
 	if r.last() <= r.limit {
 		return Runs{}, false
 	}
@@ -58,8 +66,11 @@ func (p *Planner) Blocked(r *Record, now int64) (missed Runs, isBlocked bool) {
 // shows whether the lock is needed. claimsFrom is the start of a cluster of instances, and 0 in any other.
 func (p *Planner) Plan(r *Record, now, claimsFrom int64) (plan Plan, due int64) {
 	p.Settle(max(r.Claimed.Tick-1, r.Succeeded.Tick, r.Failed.Tick))
-	if r.Claimed.Skipped {
-		p.Settle(r.Claimed.Tick)
+	if latest := r.Latest(); latest.Skipped {
+		p.Settle(latest.Tick)
+	}
+	if r.isRegistered() {
+		p.watchFrom(max(now, claimsFrom-1))
 	}
 	p.succeeded = max(p.succeeded, r.Succeeded.Tick)
 	plan.Adopted, plan.Abandoned = p.unfinished(r)
@@ -69,23 +80,18 @@ func (p *Planner) Plan(r *Record, now, claimsFrom int64) (plan Plan, due int64) 
 	// In a rollout, the processes with the earlier schedule must not register it again.
 	plan.IsChanged = r.isRegistered() && !matches && p.matching == Registration{}
 	if plan.IsChanged {
-		plan.Unexpected = p.miss(max(r.last(), r.Registration.Since, p.settled), p.Start, errChanged)
+		plan.Unexpected = p.unknown(max(r.last(), r.Registration.Since, p.settled), p.Start, errChanged)
+	}
+	if !r.isRegistered() && p.settled == 0 {
+		plan.Unexpected = p.previousRun(now, claimsFrom)
 	}
 	since, isComplete := p.expectedSince(r, matches, now)
+	v := view{Record: r, now: now, claimsFrom: claimsFrom, since: since, isComplete: isComplete}
 	after := max(r.last(), min(since, p.Start))
 	if p.AtLeastOnce {
-		p.planAtLeastOnce(&plan, r, max(after, succeeded), succeeded, now)
+		p.planAtLeastOnce(&plan, v, max(after, succeeded), succeeded)
 	} else {
-		if !r.isRegistered() && p.settled == 0 { // all instances may have been down at the last planned time
-			switch previous := p.Schedule.latest(p.Start-lookback, p.Start); {
-			case previous == 0:
-			case previous < claimsFrom:
-				after = previous - 1
-			case p.Start < claimsFrom+youngCluster:
-				plan.Unexpected = p.miss(previous-1, previous, errUncertain)
-			}
-		}
-		p.planAtMostOnce(&plan, max(after, p.settled), now, claimsFrom, func(t int64) bool { return isComplete && !r.MayBeRestored && t > since })
+		p.planAtMostOnce(&plan, v, max(after, p.settled))
 	}
 
 	mustRegister := !r.isRegistered() || plan.IsChanged
@@ -108,7 +114,15 @@ func (p *Planner) Plan(r *Record, now, claimsFrom int64) (plan Plan, due int64) 
 }
 
 // Registered records that the cluster has stored a plan's Registration.
-func (p *Planner) Registered(r Registration) { p.matching = r }
+func (p *Planner) Registered(r Registration, now int64) {
+	p.matching = r
+	p.watchFrom(now)
+}
+
+// IsTooLate reports whether an attempt that begins at the given time misses the deadline of its run.
+func (p *Planner) IsTooLate(run, begin int64) bool {
+	return p.Deadline > 0 && begin-run > p.Deadline.Milliseconds()
+}
 
 func (p *Planner) matches(r Registration) bool {
 	if r == (Registration{}) || r != p.matching && r.Fingerprint != p.Schedule.fingerprint(r.Since) {
@@ -119,17 +133,21 @@ func (p *Planner) matches(r Registration) bool {
 }
 
 // unfinished classifies a claimed run that has no outcome.
-func (p *Planner) unfinished(r *Record) (adopted, abandoned int64) {
+func (p *Planner) unfinished(r *Record) (adopted int64, abandoned Attempt) {
+	hasOpenRetry := r.Attempt.State == Begun && r.Attempt.Run == r.last() && r.Attempt.Run > p.succeeded
+	if p.AtLeastOnce && hasOpenRetry {
+		return 0, r.Attempt
+	}
 	switch c := r.Claimed; {
 	case c.Tick <= max(p.succeeded, r.Failed.Tick), c.Skipped:
 	case !r.isRegistered():
 		if !c.Restored || !p.AtLeastOnce { // otherwise the marks may have been lost
-			return c.Tick, 0
+			return c.Tick, Attempt{}
 		}
 	case !c.Restored || c.Tick > r.Registration.Since: // otherwise the earlier cluster may have skipped it
-		return 0, c.Tick
+		return 0, r.attemptOf(c.Tick)
 	}
-	return 0, 0
+	return 0, Attempt{}
 }
 
 // expectedSince returns the time after which this schedule's runs are expected, and whether r has all claims since then.
@@ -143,34 +161,69 @@ func (p *Planner) expectedSince(r *Record, matches bool, now int64) (since int64
 	case p.Schedule.plans(last):
 		return last, last == r.Claimed.Tick && !r.Claimed.Restored
 	case last == 0 && p.AtLeastOnce: // a new job looks like one whose record was lost
-		if latest := p.Schedule.latest(now-lookback, now); latest > p.succeeded {
+		if latest := p.Schedule.latest(now-lookback, now); latest > p.succeeded && !p.IsTooLate(latest, now) {
 			since = min(since, latest-1)
 		}
 	}
 	return since, false
 }
 
+// A view is a record, with what one call of Plan knows about it.
+type view struct {
+	*Record
+	now, claimsFrom int64
+	since           int64 // the schedule's runs are expected after this time
+	isComplete      bool  // the record has all claims since then
+}
+
 // planAtMostOnce plans the latest run in (after, now], if it is certain that nobody has begun it.
-func (p *Planner) planAtMostOnce(plan *Plan, after, now, claimsFrom int64, isRecorded func(int64) bool) {
-	switch latest := p.Schedule.latest(after, now); {
+func (p *Planner) planAtMostOnce(plan *Plan, v view, after int64) {
+	latest := p.Schedule.latest(after, v.now)
+	isRecorded := v.isComplete && !v.MayBeRestored && latest > v.since
+	switch {
 	case latest == 0:
-	case latest < claimsFrom:
-		plan.Missed = p.miss(after, latest, errUncertain)
-		plan.Claim = latest // so that Jobs shows it as skipped
-	case claimsFrom != 0, isRecorded(latest), latest > p.Start && now-latest <= onTime:
-		plan.Missed = p.miss(after, latest-1, errReplaced)
-		plan.Claim, plan.Run = latest, latest
+	case latest < v.claimsFrom:
+		plan.Missed = p.miss(after, latest, p.knownSince(v), errUncertain)
+		plan.Claim = plan.Missed.Last // so that Jobs shows a missed run as skipped
+	case v.claimsFrom != 0, isRecorded, p.isOnTime(latest, v.now):
+		p.planFirstAttempt(plan, v, after, latest)
 	default:
-		plan.Missed = p.miss(after, latest, errUncertain)
+		plan.Missed = p.miss(after, latest, p.knownSince(v), errUncertain)
 	}
 }
 
 // planAtLeastOnce plans the latest run in (after, now], or else the retry of the last one.
-func (p *Planner) planAtLeastOnce(plan *Plan, r *Record, after, succeeded, now int64) {
-	if latest := p.Schedule.latest(after, now); latest != 0 {
-		plan.Missed = p.miss(max(after, p.settled), latest-1, errReplaced)
-		plan.Claim, plan.Run = latest, latest
-	} else if r.last() > succeeded {
-		plan.Run, plan.Backoff = r.last(), p.backoff(r, now)
+func (p *Planner) planAtLeastOnce(plan *Plan, v view, after, succeeded int64) {
+	if latest := p.Schedule.latest(after, v.now); latest != 0 {
+		p.planFirstAttempt(plan, v, max(after, p.settled), latest)
+		plan.MayRepeat = plan.Claim != 0 && p.mayHaveRun(v, latest)
+	} else if v.last() > succeeded {
+		p.planRetry(plan, v.Record, v.now)
 	}
+}
+
+// planFirstAttempt plans a run unless it is too late, and gives up the other runs in (after, run].
+func (p *Planner) planFirstAttempt(plan *Plan, v view, after, run int64) {
+	if p.IsTooLate(run, v.now) {
+		plan.Missed = p.miss(after, run, p.knownSince(v), ErrTooLate)
+		if plan.Missed.Count > 0 {
+			plan.TooLate = v.noAttempt(run)
+		}
+		return
+	}
+	plan.Missed = p.miss(after, run-1, p.knownSince(v), errReplaced)
+	plan.Claim = run
+	plan.Attempt = v.firstAttempt(run)
+}
+
+func (p *Planner) isOnTime(run, now int64) bool { return run > p.Start && now-run <= onTime }
+
+// mayHaveRun reports whether a run without a claim may only have lost its claim.
+func (p *Planner) mayHaveRun(v view, run int64) bool {
+	if run < v.claimsFrom {
+		return true
+	}
+	hasRunInThisCluster := v.Claimed.Tick != 0 && !v.Claimed.Restored
+	wasAwaited := p.isOnTime(run, v.now) || v.claimsFrom != 0 && run > p.Start
+	return !v.isComplete && !hasRunInThisCluster && !wasAwaited
 }

@@ -42,7 +42,7 @@ func TestPlanOfASurvivor(t *testing.T) {
 			c.record.limit = c.now + 5*minute
 			unrecorded := p.Unrecorded(&c.record)
 			plan, _ = p.Plan(&c.record, c.now, c.claimsFrom)
-			require.Equal(t, c.run, plan.Run)
+			require.Equal(t, c.run, plan.Attempt.Run)
 			require.Equal(t, c.missed, unrecorded.Count+plan.Missed.Count)
 		})
 	}
@@ -57,19 +57,23 @@ func TestPlanOfANewProcess(t *testing.T) {
 	for name, c := range map[string]struct {
 		record               Record
 		claimsFrom, run, due int64
-		missed               uint64
+		missed, unknown      uint64
 	}{
-		"registered":                 {record: record(.5, false), run: at(4), missed: 2, due: at(2)},
-		"registered in the future":   {record: record(1000, false), run: at(4), missed: 2, due: at(2)},
-		"read from an older replica": {record: record(.5, true), missed: 3, due: at(2)},
-		"unknown to a young cluster": {claimsFrom: at(3.5), missed: 1, due: at(5)},
-		"new in an old cluster":      {claimsFrom: at(-60), due: at(5)},
+		"registered":                       {record: record(.5, false), run: at(4), missed: 2, due: at(2)},
+		"registered in the future":         {record: record(1000, false), run: at(4), missed: 2, due: at(2)},
+		"read from an older replica":       {record: record(.5, true), missed: 3, due: at(2)},
+		"unknown to a young cluster":       {claimsFrom: at(3.5), unknown: 1, due: at(5)},
+		"older than its cluster":           {claimsFrom: at(4.4), unknown: 1, due: at(5)},
+		"registered in a first deployment": {record: Record{Registration: record(3.5, false).Registration}, claimsFrom: at(4.4), unknown: 1, due: at(4)},
+		"registered in an earlier cluster": {record: Record{Registration: record(3.5, false).Registration, IsRestored: true}, claimsFrom: at(4.4), missed: 1, due: at(4)},
+		"new in an old cluster":            {claimsFrom: at(-60), due: at(5)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c.record.limit = at(9.5)
 			plan, due := (&Planner{Schedule: s, Start: at(4.5)}).Plan(&c.record, at(4.5), c.claimsFrom)
-			require.Equal(t, []int64{c.run, c.due}, []int64{plan.Run, due})
+			require.Equal(t, []int64{c.run, c.due}, []int64{plan.Attempt.Run, due})
 			require.Equal(t, c.missed, plan.Unexpected.Count+plan.Missed.Count)
+			require.Equal(t, c.unknown, plan.Unexpected.Unknown.Count+plan.Missed.Unknown.Count)
 			require.Equal(t, c.record.isRegistered(), plan.Registration == Registration{})
 		})
 	}
@@ -84,11 +88,11 @@ func TestMarkWithoutAClaimIsListed(t *testing.T) {
 func TestScheduleIsRegisteredAgainAfterAWithdrawnCanary(t *testing.T) {
 	s := mustSchedule(t, Every(time.Minute))
 	p := Planner{Schedule: s, Start: at(0)}
-	p.Registered(Registration{at(0), s.fingerprint(at(0))})
+	p.Registered(Registration{at(0), s.fingerprint(at(0))}, at(0))
 	canary := Registration{at(1), mustSchedule(t, Every(time.Hour)).fingerprint(at(1))}
 	for _, run := range []float64{2, 61, 62} {
 		plan, _ := p.Plan(&Record{Claimed: tick(run - 1), Succeeded: tick(run - 1), Registration: canary, limit: at(run + 5)}, at(run), 0)
-		require.Equal(t, at(run), plan.Run)
+		require.Equal(t, at(run), plan.Attempt.Run)
 		require.Equal(t, run == 62, p.matches(plan.Registration))
 	}
 }

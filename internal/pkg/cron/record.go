@@ -17,13 +17,14 @@ const (
 	ScheduleMark  = MarkPrefix + "schedule"  // a Registration
 	SucceededMark = MarkPrefix + "succeeded" // the planned time of the last run that succeeded
 	FailedMark    = MarkPrefix + "failed"    // the planned time of the last run that failed
+	AttemptMark   = MarkPrefix + "attempt"   // an Attempt
 )
 
 // LockSuffix turns a job's name into that of its lock, so that the job can lock its own name.
 const LockSuffix = "#singleton"
 
 // marks begins with the registration. Left over alone, it would make all runs since then look missed.
-var marks = [...]string{ScheduleMark, FailedMark, SucceededMark}
+var marks = [...]string{ScheduleMark, AttemptMark, FailedMark, SucceededMark}
 
 // MaxName is the length of the longest job name that leaves room for the suffixes.
 const MaxName = wire.MaxName - len(SucceededMark)
@@ -80,12 +81,14 @@ func FoldMarks(registers []locktype.JobInfo, prefix string) []locktype.JobInfo {
 // A Record is what the cluster stores of one job. A register that does not exist has the zero value.
 type Record struct {
 	Claimed, Succeeded, Failed locktype.JobInfo
+	Attempt                    Attempt
 	Registration               Registration
 	IsRestored                 bool // the Registration is from another cluster, which may have had later claims
 	// MayBeRestored means that the replica may be too old to set JobInfo.Restored.
 	MayBeRestored bool
 
-	limit int64 // a later time is from a clock that was ahead
+	attempted locktype.JobInfo // the register of Attempt, with its run as the tick
+	limit     int64            // a later time is from a clock that was ahead
 }
 
 // RecordOf picks the record of a job from a list of registers. agreed is the time on which most clocks agree.
@@ -100,6 +103,11 @@ func RecordOf(job string, registers []locktype.JobInfo, agreed int64) Record {
 			r.Succeeded = register
 		case mark == FailedMark:
 			r.Failed = register
+		case mark == AttemptMark:
+			r.Attempt = parseAttempt(register.Tick)
+			r.attempted = register
+			r.attempted.Tick = r.Attempt.Run
+			r.attempted.Skipped = r.Attempt.Number == 0
 		default:
 			r.Claimed = register
 		}
@@ -108,8 +116,9 @@ func RecordOf(job string, registers []locktype.JobInfo, agreed int64) Record {
 }
 
 // Latest returns the register with the last claimed run. That is a mark if the claim was forgotten, or made in an earlier cluster.
+// It is also a mark if the run was skipped because of its deadline.
 func (r *Record) Latest() locktype.JobInfo {
-	return slices.MaxFunc([]locktype.JobInfo{r.Claimed, r.Succeeded, r.Failed}, func(a, b locktype.JobInfo) int { return cmp.Compare(a.Tick, b.Tick) })
+	return slices.MaxFunc([]locktype.JobInfo{r.Claimed, r.Succeeded, r.Failed, r.attempted}, func(a, b locktype.JobInfo) int { return cmp.Compare(a.Tick, b.Tick) })
 }
 
 func (r *Record) last() int64 { return r.Latest().Tick }

@@ -2,6 +2,69 @@ package cron
 
 import "time"
 
+const (
+	// maxBackoff is the longest delay of a retry after an error, in units of Schedule.Unit.
+	maxBackoff = 64
+	// minDeathBackoff is the delay after the second death. It is the longest that Kubernetes waits to restart a container,
+	// so the dead process is back before the run can kill another.
+	minDeathBackoff = 5 * time.Minute
+	maxDeathBackoff = time.Hour
+)
+
+// planRetry plans the next attempt of the last run, if one is left.
+func (p *Planner) planRetry(plan *Plan, r *Record, now int64) {
+	last := r.attemptOf(r.last())
+	notBefore := p.endOfDeathBackoff(r, last, now)
+	begin := max(now, notBefore)
+	nextRun := p.Schedule.Next(now)
+
+	isExhausted := p.MaxAttempts > 0 && last.Number >= p.MaxAttempts
+	isReplaced := nextRun != 0 && nextRun <= begin
+	if isExhausted || isReplaced || p.IsTooLate(last.Run, begin) {
+		return
+	}
+	plan.Attempt = Attempt{Run: last.Run, Number: min(last.Number+1, MaxAttempts), State: Begun, Deaths: last.Deaths}
+	plan.MayRepeat = r.Latest().Restored || r.Claimed.Skipped
+	switch {
+	case notBefore == 0:
+		plan.Backoff = p.backoff(r, now)
+	case notBefore > now:
+		plan.NotBefore = notBefore
+	}
+}
+
+// endOfDeathBackoff returns the earliest time for a retry after repeated deaths, or else 0. A single death is usually not
+// the run's fault, so it gets the backoff of an error.
+func (p *Planner) endOfDeathBackoff(r *Record, last Attempt, now int64) int64 {
+	if last.State != Died || last.Deaths < 2 {
+		return 0
+	}
+	if last != p.lastDeath {
+		p.lastDeath = last
+		p.lastDeathAt = r.attempted.ClaimedAt.UnixMilli()
+	}
+	p.lastDeathAt = min(p.lastDeathAt, now) // the clock that recorded the death may be ahead
+	return p.lastDeathAt + min(minDeathBackoff<<(last.Deaths-2), maxDeathBackoff).Milliseconds()
+}
+
+// FailedForGood returns the last run that has failed, and the time of its last failure. It returns 0 if that run has
+// succeeded since, or may still succeed. plan is the result of Plan for the same record.
+func (p *Planner) FailedForGood(r *Record, plan *Plan) (run int64, at time.Time) {
+	run = r.Failed.Tick
+	if run == p.succeeded {
+		p.recovered = run
+	}
+	hasRetryWithoutFailure := r.Attempt.Run == run && r.Attempt.State == Begun
+	isSuperseded := r.Attempt.Run > run // the mark no longer says how the run's retries ended
+	if run == 0 || run == p.recovered || run == plan.Attempt.Run || hasRetryWithoutFailure || isSuperseded {
+		return 0, time.Time{}
+	}
+	if r.Attempt.Run == run {
+		return run, r.attempted.ClaimedAt
+	}
+	return run, r.Failed.ClaimedAt
+}
+
 // backoff returns the time until the next retry. Retries count from the first failure, so that more processes do not make
 // them more frequent, and restarts do not postpone them.
 func (p *Planner) backoff(r *Record, now int64) time.Duration {

@@ -1,0 +1,190 @@
+package election_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/locktest"
+)
+
+func TestRetriesBackOffAfterRepeatedDeaths(t *testing.T) {
+	withJob(t, func(t *testing.T, x *simtest.Sim, j *cronJob, _ []*quorumlock.Node) {
+		nodes, closeAll := clients(t, x, 5)
+		defer closeAll()
+		j.work = dies
+		defer j.start(eachHour, election.AtLeastOnce(), nodes...)()
+		advanceTo(50)
+		require.Len(t, j.all(), 2, "one death may be a coincidence")
+		require.Contains(t, j.logged(), "processes keep dying")
+		advanceTo(310)
+		require.Len(t, j.all(), 2)
+		advanceTo(380)
+		require.Len(t, j.all(), 3)
+
+		require.NoError(t, x.Node(1).Admin().ForgetJob(t.Context(), "report"))
+		advanceTo(441)
+		require.Greater(t, len(j.all()), 3, "ForgetJob ends the delay")
+	})
+}
+
+func TestDeathsCountUntilARunSucceeds(t *testing.T) {
+	withJob(t, func(t *testing.T, x *simtest.Sim, j *cronJob, _ []*quorumlock.Node) {
+		nodes, closeAll := clients(t, x, 6)
+		defer closeAll()
+		j.work = func(ctx context.Context, a attempt) error {
+			if a.planned == 120 {
+				return nil
+			}
+			return dies(ctx, a)
+		}
+		defer j.start(eachMinute, election.AtLeastOnce(), nodes...)()
+		advanceTo(230)
+		require.Equal(t, []int{0, 0, 60, 120, 180, 180}, j.planned())
+	})
+}
+
+func TestLongRunRestartsAtMostTwiceInARollingUpdate(t *testing.T) {
+	for _, surge := range []bool{true, false} {
+		withJob(t, func(t *testing.T, x *simtest.Sim, j *cronJob, _ []*quorumlock.Node) {
+			nodes, closeAll := clients(t, x, 10)
+			defer closeAll()
+			j.work = takes(time.Hour)
+			var stops []func()
+			startNext := func() {
+				stops = append(stops, j.start(eachHour, election.AtLeastOnce(), nodes[len(stops)]))
+				simtest.Elapse(5 * time.Second)
+			}
+			for range 5 {
+				startNext()
+			}
+			for _, stopOld := range stops[:5] {
+				if !surge {
+					stopOld()
+				}
+				startNext()
+				stopOld()
+			}
+			simtest.Elapse(40 * time.Second)
+			attempts := j.all()
+			for _, stop := range stops {
+				stop()
+			}
+			require.LessOrEqual(t, len(attempts), 3)
+			require.GreaterOrEqual(t, slices.Index(nodes, attempts[len(attempts)-1].node), 5, "a new process has the run")
+		})
+	}
+}
+
+func TestOtherProcessesReportAnInterruptedRunUnlessItIsRetried(t *testing.T) {
+	for _, opt := range []election.Option{nil, election.AtLeastOnce()} {
+		withJob(t, func(t *testing.T, _ *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
+			j.work = takes(10 * time.Second)
+			stop := j.start(eachMinute, opt, nodes[0])
+			advanceTo(62)
+			defer j.start(eachMinute, opt, nodes[1])()
+			advanceTo(65)
+			stop()
+			advanceTo(135) // the next run has succeeded
+			defer j.start(eachMinute, opt, nodes[2])()
+			advanceTo(137)
+			for _, n := range nodes[1:] {
+				if opt == nil {
+					require.WithinRange(t, statsOf(n).LastFailure, second(65), second(66))
+				} else {
+					require.Zero(t, statsOf(n).LastFailure)
+				}
+			}
+		})
+	}
+}
+
+func TestFailedLastRunStaysInTheStatsForAnHour(t *testing.T) {
+	withJob(t, func(t *testing.T, x *simtest.Sim, _ *cronJob, nodes []*quorumlock.Node) {
+		once := scheduleFunc(func(t time.Time) (next time.Time) {
+			if t.Before(second(30)) {
+				return second(30)
+			}
+			return next
+		})
+		for _, n := range nodes {
+			require.NoError(t, election.Cron(t.Context(), n, "report", once, func(context.Context, time.Time, fencing.Token) error { return errDown }))
+			require.WithinRange(t, statsOf(n).LastFailure, second(30), second(32))
+			require.Zero(t, statsOf(n).Due)
+		}
+		for id := range uint64(5) { // an idle cluster is expensive to simulate
+			require.NoError(t, x.Node(id+1).Close())
+		}
+		advanceTo(3600)
+		require.EqualValues(t, 1, statsOf(nodes[0]).Failures)
+		advanceTo(3700)
+		require.Empty(t, nodes[0].Stats().Jobs)
+	})
+}
+
+func fillJobTable(t *testing.T, n *quorumlock.Node) {
+	const workers = 1024
+	var filling sync.WaitGroup
+	for w := range workers {
+		filling.Go(func() {
+			for i := range quorumlock.MaxJobs / workers {
+				if _, err := n.ClaimTick(t.Context(), fmt.Sprint("tenant/", w, "/", i), 1); err != nil {
+					assert.ErrorIs(t, err, quorumlock.ErrTooManyJobs)
+				}
+			}
+		})
+	}
+	filling.Wait()
+}
+
+// The first attempt of the run at 120 fails.
+func TestJobsOutlastAFullTable(t *testing.T) {
+	testenv.SkipSlow(t)
+	for name, c := range map[string]struct {
+		opts   []election.Option
+		fullAt int
+		want   []int
+	}{
+		"default":              {fullAt: 70, want: []int{60, 120, 180}},
+		"before the first run": {fullAt: 20},
+		"AtLeastOnce":          {opts: []election.Option{election.AtLeastOnce()}, fullAt: 70, want: []int{0, 60, 120, 120, 180}},
+		"MaxAttempts":          {opts: []election.Option{election.AtLeastOnce(), election.MaxAttempts(2)}, fullAt: 70, want: []int{0, 60, 120, 180}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := locktest.New(t, locktest.Config{Replicas: 1, Seed: testenv.Seed(t)}).Node(1)
+				var hasFailed atomic.Bool
+				j := &cronJob{t: t, opts: c.opts, work: func(_ context.Context, a attempt) error {
+					if a.planned == 120 && !hasFailed.Swap(true) {
+						return errDown
+					}
+					return nil
+				}}
+				advanceTo(10)
+				defer j.start(eachMinute, nil, n, n)()
+				advanceTo(c.fullAt)
+				fillJobTable(t, n)
+				advanceTo(190)
+				require.Equal(t, c.want, j.planned())
+				require.Contains(t, j.logged(), "cannot record")
+				require.Equal(t, name == "AtLeastOnce", statsOf(n).LastFailure.IsZero())
+
+				err := election.Cron(t.Context(), n, "new", eachMinute, func(context.Context, time.Time, fencing.Token) error { return nil })
+				require.ErrorIs(t, err, quorumlock.ErrTooManyJobs)
+			})
+		})
+	}
+}

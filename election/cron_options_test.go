@@ -1,0 +1,167 @@
+package election_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+)
+
+var (
+	eachHour = election.Every(time.Hour)
+	errDown  = errors.New("the database is down")
+)
+
+// takes is work that heeds its context.
+func takes(d time.Duration) func(context.Context, attempt) error {
+	return func(ctx context.Context, _ attempt) error {
+		select {
+		case <-time.After(d):
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+func fails(context.Context, attempt) error { return errDown }
+
+func dies(_ context.Context, a attempt) error { return a.node.Close() }
+
+func statsOf(n *quorumlock.Node) quorumlock.JobStats { return n.Stats().Jobs["report"] }
+
+// clients returns processes whose deaths leave the quorum intact.
+func clients(t *testing.T, x *simtest.Sim, count int) (nodes []*quorumlock.Node, closeAll func()) {
+	for range count {
+		n, _ := connect(t, dialer(x), 0)
+		nodes = append(nodes, n)
+	}
+	return nodes, func() {
+		for _, n := range nodes {
+			_ = n.Close()
+		}
+	}
+}
+
+// The run begins between the seconds 60 and 61, and its process is told to stop at 62.
+func TestDrain(t *testing.T) {
+	for name, c := range map[string]struct {
+		work, drain      time.Duration
+		losesLock, fails bool
+		returnsAt        int
+	}{
+		"the run finishes":   {work: 5 * time.Second, drain: 8 * time.Second, returnsAt: 65},
+		"the time is up":     {work: time.Hour, drain: 8 * time.Second, fails: true, returnsAt: 70},
+		"the lock is lost":   {work: time.Hour, drain: 8 * time.Second, losesLock: true, fails: true, returnsAt: 63},
+		"another run is due": {work: 70 * time.Second, drain: time.Hour, returnsAt: 130},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withJob(t, func(t *testing.T, _ *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
+				j.work = takes(c.work)
+				stop := j.start(eachMinute, election.Drain(c.drain), nodes[0])
+				advanceTo(62)
+				var stopping sync.WaitGroup
+				stopping.Go(stop)
+				advanceTo(63)
+				_, err := nodes[1].TryAcquire(t.Context(), "report#singleton")
+				require.ErrorIs(t, err, quorumlock.ErrHeld)
+				if c.losesLock {
+					require.NoError(t, nodes[1].Admin().ForceRelease(t.Context(), "report#singleton", j.all()[0].token, quorumlock.Audit{By: "test", Reason: "test"}))
+				}
+				stopping.Wait()
+				require.WithinRange(t, time.Now(), second(c.returnsAt), second(c.returnsAt+2))
+				require.Equal(t, []int{60}, j.planned())
+				require.Equal(t, c.fails, onlyJob(t, nodes[1]).Failed)
+				require.False(t, onlyJob(t, nodes[1]).Running)
+			})
+		})
+	}
+}
+
+func TestStartingDeadlineSkipsALateRunOnce(t *testing.T) {
+	for _, opt := range []election.Option{nil, election.AtLeastOnce()} {
+		withJob(t, func(t *testing.T, _ *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
+			j.opts = []election.Option{election.StartingDeadline(5 * time.Second)}
+			skipsBetween := func(from, to int) uint64 {
+				advanceTo(from)
+				defer j.start(eachMinute, opt, nodes...)()
+				advanceTo(to)
+				require.Zero(t, statsOf(nodes[0]).LastFailure)
+				return totals(nodes...).Skips
+			}
+			require.Zero(t, skipsBetween(10, 20), "the job is new")
+			require.Zero(t, skipsBetween(63, 70), "the run is late, but within the deadline")
+			require.EqualValues(t, 1, skipsBetween(126, 130))
+			require.True(t, onlyJob(t, nodes[0]).Skipped)
+			require.Contains(t, j.logged(), "StartingDeadline has passed")
+			require.Zero(t, skipsBetween(140, 190), "new processes must not report the skip again")
+			require.Equal(t, []int{60, 180}, j.planned())
+		})
+	}
+}
+
+func TestStartingDeadlineEndsTheRetries(t *testing.T) {
+	withJob(t, func(t *testing.T, _ *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
+		j.work = fails
+		j.opts = []election.Option{election.StartingDeadline(20 * time.Second)}
+		defer j.start(eachHour, election.AtLeastOnce(), nodes...)()
+		advanceTo(17)
+		require.Zero(t, statsOf(nodes[0]).LastFailure, "a retry is left")
+		advanceTo(60)
+		require.Len(t, j.all(), 5, "at the seconds 10, 11, 12, 14 and 18")
+		require.WithinRange(t, statsOf(nodes[0]).LastFailure, second(18), second(19))
+		require.Contains(t, j.logged(), "run given up")
+	})
+}
+
+func TestMaxAttemptsCountsErrorsAndDeaths(t *testing.T) {
+	for deadly := 1; deadly <= 3; deadly++ {
+		withJob(t, func(t *testing.T, _ *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
+			j.work = func(ctx context.Context, a attempt) error {
+				if a.number == deadly {
+					return dies(ctx, a)
+				}
+				return errDown
+			}
+			j.opts = []election.Option{election.MaxAttempts(3)}
+			stop := j.start(eachMinute, election.AtLeastOnce(), nodes...)
+			advanceTo(45)
+			stop()
+
+			nodes = slices.DeleteFunc(nodes, func(n *quorumlock.Node) bool { return n == j.all()[deadly-1].node })
+			defer j.start(eachMinute, election.AtLeastOnce(), nodes...)()
+			advanceTo(59)
+			require.NotZero(t, statsOf(nodes[0]).LastFailure)
+			advanceTo(100)
+			require.Equal(t, []int{0, 0, 0, 60, 60, 60}, j.planned())
+		})
+	}
+}
+
+func TestInvalidCronOptions(t *testing.T) {
+	withJob(t, func(t *testing.T, _ *simtest.Sim, _ *cronJob, nodes []*quorumlock.Node) {
+		for want, opt := range map[string]election.Option{
+			"Drain(8ns)":              election.Drain(8),
+			"Drain(-1s)":              election.Drain(-time.Second),
+			"StartingDeadline(0s)":    election.StartingDeadline(0),
+			"StartingDeadline(300ns)": election.StartingDeadline(300),
+			"from 1 to 32767":         election.MaxAttempts(0),
+			"needs AtLeastOnce":       election.MaxAttempts(3),
+		} {
+			err := election.Cron(simtest.Soon(t), nodes[0], "a", eachMinute, func(context.Context, time.Time, fencing.Token) error { return nil }, opt)
+			require.ErrorIs(t, err, quorumlock.ErrInvalid)
+			require.ErrorContains(t, err, want)
+			err = election.Run(simtest.Soon(t), nodes[0], "a", func(context.Context, *election.Term) error { return nil }, opt)
+			require.ErrorContains(t, err, "is for Cron")
+		}
+	})
+}
