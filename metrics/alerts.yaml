@@ -92,29 +92,61 @@ groups:
           summary: The scheduled job {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} is overdue
           description: A run was due over ten minutes ago, and none has succeeded since. See `quorumlock jobs` and the log. The alert ends about eight minutes after a success.
       - alert: QuorumlockJobSkipped
-        # A new process may skip a run before its first scrape, which increase() misses.
+        # The first line covers a skip that a process has found.
+        #
+        # The second part covers a run that fell due while all processes were down, and took the job's record with them. The
+        # new processes can only call that run unknown. But Prometheus knows until when an old process was there to run it.
+        # That part ends with the next success, or after three hours.
+        #
+        # The last part is for releases up to 21f55865, which export only the counter. A new process may skip a run before
+        # its first scrape, which increase() misses.
         expr: |
+          max by (job, name, exported_name) (max_over_time(quorumlock_job_last_skip_timestamp_seconds[1h])) > time() - 3600
+          or
+          max by (job, name, exported_name) (max_over_time(quorumlock_job_last_unknown_timestamp_seconds[1h]))
+            > 15 + max_over_time((time() * group by (job, name, exported_name) (quorumlock_job_last_success_timestamp_seconds))[3h:15s])
+          or
           count by (job, name, exported_name) (
-            increase(quorumlock_job_skips_total[1h]) > 0
-              or (max_over_time(quorumlock_job_skips_total[1h]) > 0 unless max_over_time(quorumlock_job_skips_total[1h] offset 1h))
+            (
+              increase(quorumlock_job_skips_total[1h]) > 0
+                or (max_over_time(quorumlock_job_skips_total[1h]) > 0 unless max_over_time(quorumlock_job_skips_total[1h] offset 1h))
+            ) unless max_over_time(quorumlock_job_last_skip_timestamp_seconds[1h])
           )
         labels:
           severity: warning
         annotations:
           summary: The scheduled job {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} has skipped a run
-          description: It will not be made up, and the log has its planned time. This is normal for a new job with Discover, and for a changed schedule.
+          description: It will not be made up. The log has its planned time, in the line `runs skipped` or `no record of earlier runs`.
       - alert: QuorumlockJobFailed
-        # A frequent job can lose every second run, and never be overdue.
+        # A frequent job can lose every second run, and never be overdue. The counter is for releases up to 21f55865.
         expr: |
+          max by (job, name, exported_name) (max_over_time(quorumlock_job_last_failure_timestamp_seconds[1h])) > time() - 3600
+          or
           count by (job, name, exported_name) (
-            increase(quorumlock_job_failures_total[1h]) > 0
-              or (max_over_time(quorumlock_job_failures_total[1h]) > 0 unless max_over_time(quorumlock_job_failures_total[1h] offset 1h))
+            (
+              increase(quorumlock_job_failures_total[1h]) > 0
+                or (max_over_time(quorumlock_job_failures_total[1h]) > 0 unless max_over_time(quorumlock_job_failures_total[1h] offset 1h))
+            ) unless max_over_time(quorumlock_job_last_failure_timestamp_seconds[1h])
           )
         labels:
           severity: info
         annotations:
           summary: A run of the scheduled job {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} has failed
-          description: The log has its planned time and the error. Only AtLeastOnce repeats it, until the next run is due.
+          description: It will not be retried. The line `run failed` has its planned time and the error, and may be in the log of a pod that a deploy has replaced. The alert ends after an hour.
+      - alert: QuorumlockSingletonFailing
+        # With a long backoff the failures are far apart, but nobody leads between them.
+        expr: |
+          sum by (job, name, exported_name) (increase(quorumlock_election_failures_total[3h])) > 2.5
+          and (
+            sum by (job, name, exported_name) (increase(quorumlock_election_failures_total[10m])) > 0
+              or max by (job, name, exported_name) (quorumlock_election_leading) == 0
+          )
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The singleton {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} keeps failing
+          description: Its function or its health check fails again and again, or it keeps losing its lock. The log has the errors. The alert ends ten minutes after the last failure.
       - alert: QuorumlockElections
         # The counter adds up all Raft groups, and has_leader has a series for each.
         expr: |

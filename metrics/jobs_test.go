@@ -65,11 +65,19 @@ func TestJobsAndElections(t *testing.T) {
 			}, election.Retry(time.Second))
 		})
 		time.Sleep(time.Until(start.Add(9 * time.Second)))
-		require.Equal(t, map[string]float64{"job_due_timestamp_seconds": at(10), "job_failures_total": 0, "job_skips_total": 0}, valuesOf(t, r, "report"))
+		require.Equal(t, map[string]float64{
+			"job_due_timestamp_seconds": at(10), "job_failures_total": 0, "job_skips_total": 0,
+			"job_last_failure_timestamp_seconds": 0, "job_last_skip_timestamp_seconds": 0, "job_last_unknown_timestamp_seconds": 0,
+		}, valuesOf(t, r, "report"))
 		time.Sleep(40 * time.Second)
 		got := valuesOf(t, r, "report")
 		require.InDelta(t, at(44), got["job_last_success_timestamp_seconds"], 2, "a run begins with a jitter")
 		delete(got, "job_last_success_timestamp_seconds")
+		for event, want := range map[string]float64{"failure": at(42), "skip": at(42), "unknown": 0} {
+			name := "job_last_" + event + "_timestamp_seconds"
+			require.InDelta(t, want, got[name], 1, name)
+			delete(got, name)
+		}
 		require.Equal(t, map[string]float64{"job_due_timestamp_seconds": at(50), "job_last_duration_seconds": 2, "job_failures_total": 1, "job_skips_total": 2}, got)
 		require.Equal(t, map[string]float64{"election_leading": 1, "election_failures_total": 2}, valuesOf(t, r, "mailer"))
 		cancel()

@@ -71,6 +71,54 @@ func TestOverdueAlertTellsJobsApartUnderAConstantName(t *testing.T) {
 
 func TestSkippedAndFailedAlerts(t *testing.T) {
 	for name, c := range map[string]struct {
+		minutes [3]float64 // the exported time, from the minutes 0, 70 and 80
+		want    []int
+	}{
+		"nothing":                            {[3]float64{-1, 0, 0}, nil},
+		"the process stops after its report": {[3]float64{-1, 70, -1}, []int{70, 129}},
+		"a new process reads an old record":  {[3]float64{-1, 5, 5}, nil},
+		"an old report, and failed scrapes":  {[3]float64{1, -1, 1}, []int{0, 60}},
+		"one report at each start":           {[3]float64{1, -1, 80}, []int{0, 60, 80, 139}},
+	} {
+		values := func(start float64, m int) [2]float64 {
+			value := c.minutes[min(max(m-60, 0)/10, 2)]
+			if value > 0 {
+				value = start + 60*value
+			}
+			return [2]float64{0, value}
+		}
+		require.Equal(t, c.want, firing(t, "QuorumlockJobSkipped", "quorumlock_job_last_skip_timestamp_seconds", values), name)
+		require.Equal(t, c.want, firing(t, "QuorumlockJobFailed", "quorumlock_job_last_failure_timestamp_seconds", values), name)
+	}
+}
+
+func TestSingletonAlert(t *testing.T) {
+	for name, c := range map[string]struct {
+		failures func(minute int) int
+		leading  float64
+		fires    bool
+	}{
+		"it fails at once":             {func(m int) int { return 2 * m }, 0, true},
+		"it fails after a timeout":     {func(m int) int { return m / 2 }, 1, true},
+		"a long backoff":               {func(m int) int { return min(m, 5) + m/40 }, 0, true},
+		"a short outage":               {func(m int) int { return 10 * min(m, 3) }, 1, false},
+		"rare failures":                {func(m int) int { return m / 20 }, 1, false},
+		"terms too short for a scrape": {func(int) int { return 0 }, 0, false},
+	} {
+		s := newServer(t)
+		for s.now.Sub(s.start) < 100*time.Minute {
+			s.now = s.now.Add(scrapeInterval)
+			s.sample("quorumlock_election_failures_total", job, instance(1), float64(c.failures(int(s.now.Sub(s.start).Minutes()))), "name", "exporter")
+			s.sample("quorumlock_election_leading", job, instance(1), c.leading, "name", "exporter")
+		}
+		fired, stillFiring := s.evaluate(t)
+		require.Equal(t, c.fires, slices.Contains(fired, "SingletonFailing"), name)
+		require.Equal(t, c.fires, slices.Contains(stillFiring, "SingletonFailing"), name)
+	}
+}
+
+func TestSkippedAndFailedAlertsOfEarlierReleases(t *testing.T) {
+	for name, c := range map[string]struct {
 		counts [3]float64 // from the minutes 0, 70 and 80
 		want   []int
 	}{

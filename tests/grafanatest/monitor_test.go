@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
@@ -28,6 +29,12 @@ type monitor struct {
 	server     *server
 	registries map[*testcluster.Node]client.Gatherer
 	resign     map[*testcluster.Node]func()
+	job        func(context.Context, *quorumlock.Node) error // of the nodes that start from now on
+}
+
+func dailyJob(ctx context.Context, node *quorumlock.Node) error {
+	succeed := func(context.Context, time.Time, fencing.Token) error { return nil }
+	return election.Cron(ctx, node, "report", election.Every(24*time.Hour), succeed, election.AtLeastOnce())
 }
 
 // monitored runs a subtest on a healthy cluster that has been scraped from its start.
@@ -45,7 +52,7 @@ func monitored(t *testing.T, name string, d testcluster.Deployment, test func(*t
 func newMonitor(t *testing.T, d testcluster.Deployment) *monitor {
 	s := newServer(t)
 	s.start, s.now = time.Now(), time.Now().Add(-scrapeInterval)
-	return &monitor{testcluster.New(t, d), t, s, map[*testcluster.Node]client.Gatherer{}, map[*testcluster.Node]func(){}}
+	return &monitor{testcluster.New(t, d), t, s, map[*testcluster.Node]client.Gatherer{}, map[*testcluster.Node]func(){}, dailyJob}
 }
 
 func (m *monitor) start(nodes ...*testcluster.Node) {
@@ -60,10 +67,8 @@ func (m *monitor) start(nodes ...*testcluster.Node) {
 				return nil
 			})
 		})
-		program.Go(func() {
-			succeed := func(context.Context, time.Time, fencing.Token) error { return nil }
-			_ = election.Cron(ctx, node, "report", election.Every(24*time.Hour), succeed, election.AtLeastOnce())
-		})
+		job := m.job
+		program.Go(func() { _ = job(ctx, node) })
 		m.registries[n], m.resign[n] = registry, func() { cancel(); program.Wait() }
 		m.t.Cleanup(m.resign[n])
 	}
