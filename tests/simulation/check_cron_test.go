@@ -19,7 +19,40 @@ func (k *checker) cronRunsAreExclusive() {
 	}
 }
 
-// cronRunsAreMadeUp: a run is given up only for a later one, or by default if an earlier cluster may have begun it.
+// cronLimitsHold: no attempt begins after its deadline, and no cluster exceeds the limit on attempts.
+func (k *checker) cronLimitsHold() {
+	for _, j := range k.CronJobs {
+		if j.MaxAttempts == 0 {
+			continue
+		}
+		for i, b := range j.Attempts {
+			earlier := 0
+			for _, a := range j.Attempts[:i] {
+				isSameCluster := !k.foundedBetween(a.From, b.From) && !k.maybeSplitAt(a.From) && !k.maybeSplitAt(b.From)
+				if a.Planned == b.Planned && isSameCluster {
+					earlier++
+				}
+			}
+			if earlier >= j.MaxAttempts || b.Late.Truncate(time.Millisecond) > j.Deadline {
+				k.report("%s: %+v, after %d attempts", j.Name, *b, earlier)
+			}
+		}
+	}
+}
+
+// cronUnknownRunsAreUnknown: a process that has run a job reports each later miss as a skip, which raises an alert.
+func (k *checker) cronUnknownRunsAreUnknown() {
+	for _, j := range k.CronJobs {
+		for _, r := range j.Reports {
+			knewTheJob := slices.ContainsFunc(j.Attempts, func(a *CronAttempt) bool { return a.Life == r.Life && a.From+r.Lead < r.Last })
+			if r.IsUnknown && knewTheJob {
+				k.report("%s: a skip is hidden in %+v", j.Name, r)
+			}
+		}
+	}
+}
+
+// cronRunsAreMadeUp: a run is given up only for a later one, after its deadline, or by default if an earlier cluster may have begun it.
 func (k *checker) cronRunsAreMadeUp() {
 	for _, j := range k.CronJobs {
 		if !j.isFinished() {
@@ -27,7 +60,8 @@ func (k *checker) cronRunsAreMadeUp() {
 		}
 		for _, r := range j.Reports {
 			isReplaced := slices.ContainsFunc(j.Planned, func(later moment) bool { return r.Last < later && later <= r.At+r.Lead })
-			if r.IsSkip && !isReplaced && (j.AtLeastOnce || !k.foundedBetween(r.Last, r.At) && !k.predatesJob(j, r)) {
+			isLate := j.Deadline > 0 && r.Last+j.Deadline < r.At+r.Lead
+			if r.IsSkip && !isReplaced && !isLate && (j.AtLeastOnce || !k.foundedBetween(r.Last, r.At) && !k.predatesJob(j, r)) {
 				k.report("%s: no reason for %+v", j.Name, r)
 			}
 		}

@@ -13,6 +13,8 @@ var instanceChecks = []namedCheck{
 	{"cron runs are exclusive", (*checker).cronRunsAreExclusive},
 	{"cron runs are made up", (*checker).cronRunsAreMadeUp},
 	{"cron misses are reported", (*checker).cronMissesAreReported},
+	{"cron limits hold", (*checker).cronLimitsHold},
+	{"cron skips are not called unknown", (*checker).cronUnknownRunsAreUnknown},
 	{"promises to survivors", (*checker).promisesToSurvivors},
 	{"graceful changes cost no lock", (*checker).gracefulChangesCostNoLock},
 	{"instances recover", (*checker).instancesRecover},

@@ -343,6 +343,21 @@ var badHistories = []struct {
 		j.AtLeastOnce, j.Reports = true, []CronReport{{At: at(70), First: at(60), Last: at(60)}}
 		return func() { j.AtLeastOnce = false }
 	}},
+	{"cron limits hold", "too many attempts", func(s sketch) func() {
+		j := s.cronJob(20, 40, 40, 60)
+		j.AtLeastOnce, j.MaxAttempts = true, 1
+		return func() { j.MaxAttempts = 2 }
+	}},
+	{"cron limits hold", "after the deadline", func(s sketch) func() {
+		j := s.cronJob(20, 40, 60)
+		j.MaxAttempts, j.Attempts[0].Late = 1, time.Second
+		return func() { j.Deadline = time.Second }
+	}},
+	{"cron skips are not called unknown", "by a process that ran the job", func(s sketch) func() {
+		j := s.cronJob(20, 60)
+		j.Reports = []CronReport{{Life: string(kindClient), At: at(60), First: at(40), Last: at(40), IsSkip: true, IsUnknown: true}}
+		return func() { j.Reports[0].IsUnknown = false }
+	}},
 	{"cron misses are reported", "a silent gap", func(s sketch) func() {
 		j := s.cronJob(20, 60)
 		return func() { j.Reports = []CronReport{{At: at(60), First: at(40), Last: at(40), IsSkip: true}} }

@@ -15,12 +15,15 @@ import (
 
 // A CronJob is a job for which every process calls election.Cron.
 type CronJob struct {
-	Name        string
-	AtLeastOnce bool
-	Planned     []moment
-	Final       moment // the last run that was due when the events had ended
-	Attempts    []*CronAttempt
-	Reports     []CronReport
+	Name         string
+	AtLeastOnce  bool
+	MaxAttempts  int // 0 unless the job has the options MaxAttempts, StartingDeadline and Drain
+	Deadline     time.Duration
+	DelayedUntil moment // the end of the longest backoff after deaths that a process has logged
+	Planned      []moment
+	Final        moment // the last run that was due when the events had ended
+	Attempts     []*CronAttempt
+	Reports      []CronReport
 }
 
 // A CronAttempt is a call of a job's function, which relied on the lock from From until Until.
@@ -29,6 +32,7 @@ type CronAttempt struct {
 	Planned, From, Until moment
 	Token                fencing.Token
 	Succeeded            bool
+	Late                 time.Duration // at From, by the true time or the process's clock, whichever is earlier
 }
 
 // A CronReport is a log record of failed or skipped runs.
@@ -37,6 +41,7 @@ type CronReport struct {
 	Life            string
 	At, First, Last moment
 	IsSkip          bool
+	IsUnknown       bool          // a skip that raises no alert
 	Lead            time.Duration // by which its clock is ahead, if it is the only voter and knows no better time
 }
 
@@ -50,8 +55,9 @@ func (j *CronJob) isReported(planned moment) bool {
 
 // isFinished reports whether the final run, or a later one, has had what its job promises.
 func (j *CronJob) isFinished() bool {
+	mayGiveUp := !j.AtLeastOnce || j.MaxAttempts > 0
 	return slices.ContainsFunc(j.Planned, func(planned moment) bool {
-		return planned >= j.Final && (j.hasSucceeded(planned) || !j.AtLeastOnce && j.isReported(planned))
+		return planned >= j.Final && (j.hasSucceeded(planned) || mayGiveUp && j.isReported(planned))
 	})
 }
 
@@ -70,6 +76,8 @@ func (w *fleet) planCronJobs() {
 			w.history.CronJobs = append(w.history.CronJobs, &CronJob{Name: fmt.Sprint("single/", atLeastOnce), AtLeastOnce: atLeastOnce, Planned: []moment{whole(at)}})
 		}
 	}
+	limited := &CronJob{Name: "limited", AtLeastOnce: true, MaxAttempts: 2, Deadline: max(w.TTL, time.Second), Planned: w.history.CronJobs[0].Planned}
+	w.history.CronJobs = append(w.history.CronJobs, limited)
 }
 
 // awaitCronJobs leaves time for the longest backoff, after a dead holder's session has expired.
@@ -79,9 +87,11 @@ func (w *fleet) awaitCronJobs() {
 			j.Final = j.Planned[due-1]
 		}
 	}
-	w.await(3*time.Minute, func() (done bool) {
+	start := w.now()
+	isAwaited := func(j *CronJob) bool { return !j.isFinished() && w.now() < max(start, j.DelayedUntil)+3*time.Minute }
+	w.await(time.Hour+3*time.Minute, func() (done bool) {
 		w.note(func() {
-			done = !slices.ContainsFunc(w.history.CronJobs, func(j *CronJob) bool { return !j.isFinished() })
+			done = !slices.ContainsFunc(w.history.CronJobs, isAwaited)
 		})
 		return done
 	})
@@ -105,6 +115,9 @@ func (c *cronCaller) call() {
 	if c.job.AtLeastOnce {
 		opts = append(opts, election.AtLeastOnce())
 	}
+	if c.job.MaxAttempts > 0 {
+		opts = append(opts, election.MaxAttempts(c.job.MaxAttempts), election.StartingDeadline(c.job.Deadline), election.Drain(c.Election/2))
+	}
 	err := election.Cron(c.life.ctx, c.life.node, c.job.Name, c, c.attempt, opts...)
 	if err != nil && c.life.ctx.Err() == nil && read(c.world, &c.life.Ended) == 0 {
 		c.surprise("%s: election.Cron has returned %v", c.life.Name, err)
@@ -118,9 +131,10 @@ func (c *cronCaller) Next(t time.Time) time.Time {
 	return time.Time{}
 }
 
-// attempt is short or outlasts the next planned time, and may fail if it is the run's first.
+// attempt is short or outlasts the next planned time, and may fail if it is the run's first, or if attempts are limited.
 func (c *cronCaller) attempt(ctx context.Context, planned time.Time, token fencing.Token) error {
 	a := &CronAttempt{Life: c.life.Name, Planned: planned.Sub(c.start), From: c.now(), Until: c.now(), Token: token}
+	a.Late = min(a.From-a.Planned, c.life.process.clock.Now().Sub(planned))
 	var isRetry bool
 	c.note(func() {
 		isRetry = slices.ContainsFunc(c.job.Attempts, func(b *CronAttempt) bool { return b.Planned == a.Planned })
@@ -133,7 +147,8 @@ func (c *cronCaller) attempt(ctx context.Context, planned time.Time, token fenci
 	if c.hasCrashed() {
 		pause(c.ctx, c.Election) // until its node is closed, so that no outcome is recorded
 	}
-	if ctx.Err() != nil || !isRetry && c.dice.chance(.25) {
+	fails := !isRetry && c.dice.chance(.25) || c.job.MaxAttempts > 0 && c.dice.chance(.6)
+	if ctx.Err() != nil || fails {
 		return errors.New("the job has failed")
 	}
 	c.note(func() { a.Succeeded = true })
@@ -145,18 +160,22 @@ func (c *cronCaller) hasCrashed() (crashed bool) {
 	return crashed
 }
 
-func (c *cronCaller) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelWarn }
+func (c *cronCaller) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelInfo }
 func (c *cronCaller) WithAttrs([]slog.Attr) slog.Handler           { return c }
 func (c *cronCaller) WithGroup(string) slog.Handler                { return c }
 
 func (c *cronCaller) Handle(_ context.Context, record slog.Record) error {
-	r := CronReport{Life: c.life.Name, At: c.now(), Began: c.began, IsSkip: record.Message == "runs skipped"}
+	r := CronReport{Life: c.life.Name, At: c.now(), Began: c.began, IsUnknown: record.Message == "no record of earlier runs"}
+	r.IsSkip = r.IsUnknown || record.Message == "runs skipped"
 	if lead := time.Until(c.life.process.clock.Now()); r.IsSkip && lead > 0 {
 		if s := c.life.node.Status(); s.Health.Voters == 1 && !strings.Contains(strings.Join(s.Warnings, "\n"), "most instances'") {
 			r.Lead = lead
 		}
 	}
 	for attr := range record.Attrs {
+		if attr.Key == "until" {
+			c.note(func() { c.job.DelayedUntil = max(c.job.DelayedUntil, attr.Value.Time().Sub(c.start)) })
+		}
 		if attr.Key == "planned" || attr.Key == "first" {
 			r.First = attr.Value.Time().Sub(c.start)
 		}

@@ -41,3 +41,26 @@ func testCronRecords(t *testing.T, writer, reader *release) {
 	require.NotContains(t, log, "schedule has changed", "the recorded schedule was not recognized")
 	require.NotContains(t, log, "run failed", "a recorded outcome was not found")
 }
+
+// The versions take turns at one run. Only the current version stores attempts, and 21f55865 must not take that mark for a claim.
+func TestCronInAMixedCluster(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, protocol.Replica{Groups: 2}, 1, 2, 3)
+	c.start(t, r21f55865)
+	c.awaitMaxLevel()
+	c[0].restart(t, current)
+	for name, order := range map[string][2]*process{"old first": {c[1].process, c[0].process}, "new first": {c[0].process, c[1].process}} {
+		job := protocol.CronJob{Name: name, Times: []int64{time.Now().Add(-time.Minute).UnixMilli()}, AtLeastOnce: true, Fails: true}
+		for _, p := range order {
+			require.Equal(t, job.Times, ask[[]int64](p, "Cron", job), name)
+		}
+		job.Fails = false
+		require.Equal(t, job.Times, ask[[]int64](order[0], "Cron", job), name)
+		for _, p := range order {
+			require.Empty(t, ask[[]int64](p, "Cron", job), "%s: a successful run was repeated", name)
+		}
+	}
+	for _, r := range c {
+		require.NotContains(t, string(r.child.ReadLog()), "its process died")
+	}
+}
