@@ -104,7 +104,7 @@
 // slower clock starts the same run. Package election runs a job in one process for each planned time, and reports the
 // runs that are missed:
 //
-//	err := election.Cron(ctx, node, "nightly report", election.Every(24*time.Hour), report)
+//	err := election.Cron(ctx, node, "nightly report", election.Every(24*time.Hour), report, election.Drain(8*time.Second))
 //
 // A program that has its own scheduler calls [Node.ClaimTime] before each run.
 //

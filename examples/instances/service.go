@@ -61,7 +61,7 @@ func (in *instance) bill(ctx context.Context, node *quorumlock.Node) error {
 	return election.Cron(ctx, node, "billing", election.Every(time.Second), func(_ context.Context, planned time.Time, _ fencing.Token) error {
 		in.tell(report{Ran: planned})
 		return nil
-	}, election.Logger(in.log))
+	}, election.Drain(8*time.Second), election.Logger(in.log))
 }
 
 // keepInbox holds a lock that no other instance wants, and takes it again if it is lost.

@@ -69,7 +69,9 @@ func serve(ctx context.Context, node *quorumlock.Node, listener net.Listener) er
 	}
 	start(func() error { return node.Ready(ctx) }) // fails if the node can never take locks
 	start(func() error { return election.Run(ctx, node, "exporter", export, election.Retry(30*time.Second)) })
-	start(func() error { return election.Cron(ctx, node, "report", election.Every(time.Minute), report) })
+	start(func() error {
+		return election.Cron(ctx, node, "report", election.Every(time.Minute), report, election.Drain(8*time.Second))
+	})
 	start(func() error { return server.Serve(listener) })
 	start(func() error {
 		<-ctx.Done()

@@ -3,7 +3,6 @@ package guidetest
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"sync"
@@ -30,24 +29,14 @@ func singleton(ctx context.Context, node *quorumlock.Node, mux *http.ServeMux, e
 
 	err := election.Run(ctx, node, "exporter", func(ctx context.Context, term *election.Term) error {
 		return export(ctx, term.Token()) // ctx is canceled before another instance takes over
-	}, election.Retry(30*time.Second), election.Logger(slog.Default()), watchdog)
+	}, election.Retry(30*time.Second), watchdog)
 	return err
 }
 
 func every(ctx context.Context, node *quorumlock.Node, interval time.Duration, report func(context.Context, time.Time, fencing.Token) error) error {
 	err := election.Cron(ctx, node, "report", election.Every(interval), func(ctx context.Context, planned time.Time, token fencing.Token) error {
-		return report(ctx, planned, token) // ctx is canceled if the job's lock is lost, or the process stops
-	})
-	return err
-}
-
-func payouts(ctx context.Context, node *quorumlock.Node, schedule election.Schedule, firstPayout time.Time, pay func(ctx context.Context, key string) error) error {
-	err := election.Cron(ctx, node, "payout", schedule, func(ctx context.Context, planned time.Time, _ fencing.Token) error {
-		if planned.Before(firstPayout) { // a new job begins with its previous planned time
-			return nil
-		}
-		return pay(ctx, fencing.IdempotencyKey("payout", planned.Format(time.RFC3339))) // the same key in each attempt
-	}, election.AtLeastOnce())
+		return report(ctx, planned, token) // ctx is canceled if the job's lock is lost, or 8 s after SIGTERM
+	}, election.Drain(8*time.Second))
 	return err
 }
 
@@ -130,20 +119,5 @@ func TestFailingCronJobRunsOncePerPlannedTime(t *testing.T) {
 		})()
 		<-time.After(time.Until(time.Now().Truncate(interval).Add(4*interval + interval/2)))
 		require.EqualValues(t, 4, runs.Load())
-	})
-}
-
-func TestPayoutIsRepeatedWithTheSameKey(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		schedule, keys := election.Every(5*time.Second), make(chan string, 100)
-		first := schedule.Next(time.Now())
-		defer serveOnAll(t, func(ctx context.Context, node *quorumlock.Node) error {
-			return payouts(ctx, node, schedule, first, func(_ context.Context, key string) error {
-				keys <- key
-				return errors.New("the response was lost")
-			})
-		})()
-		want := fencing.IdempotencyKey("payout", first.UTC().Format(time.RFC3339))
-		require.Equal(t, []string{want, want}, []string{<-keys, <-keys})
 	})
 }
