@@ -62,7 +62,8 @@ func Run(ctx context.Context, node *quorumlock.Node, name string, lead func(ctx 
 	}
 	defer impl(node).ElectionStats().Retain(name)()
 	r.backoff = backoff.Exponential{Min: minBackoff, Max: r.maxBackoff}
-	r.log = newLogger(r.log, node).With("election", name)
+	log := newLogger(r.log, node)
+	r.log = log.With("election", name)
 	defer func() { logqueue.Flush(r.log, logFlushTimeout) }()
 	for {
 		start := time.Now()

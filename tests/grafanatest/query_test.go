@@ -20,6 +20,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
@@ -115,13 +116,22 @@ func (s *scene) play(t *testing.T) {
 }
 
 // runJobAndSingleton returns when a job has succeeded and a singleton leads. Both then idle until the test ends.
+// Before its success, the job has unknown runs, a failed run and a skipped run.
 func runJobAndSingleton(t *testing.T, n *quorumlock.Node) {
 	t.Helper()
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
+	otherSchedule := cron.Registration{Since: time.Now().Add(-time.Minute).UnixMilli()}
+	_, err := n.ClaimTick(t.Context(), "report"+cron.ScheduleMark, otherSchedule.Tick())
+	require.NoError(t, err)
 	running.Go(func() {
 		_ = election.Cron(t.Context(), n, "report", election.Every(100*time.Millisecond), func(ctx context.Context, _ time.Time, _ fencing.Token) error {
-			if !n.Stats().Jobs["report"].LastSuccess.IsZero() {
+			stats := n.Stats().Jobs["report"]
+			if stats.Failures == 0 {
+				<-time.After(250 * time.Millisecond)
+				return context.DeadlineExceeded
+			}
+			if !stats.LastSuccess.IsZero() {
 				<-ctx.Done()
 			}
 			return nil
@@ -165,7 +175,8 @@ func nothing(context.Context, fencing.Token) error { return nil }
 
 // ofCalls are the panels that have nothing to show before someone asks for a lock.
 var ofCalls = []string{"Acquire latency", "Hold duration", "Proposal latency", "Apply duration", "Log sync latency", "Commands per batch", "Busiest names",
-	"Time since job success", "Jobs overdue", "Job duration", "Job failures and skips", "Singleton leaders", "Singleton failures"}
+	"Time since job success", "Jobs overdue", "Job duration", "Job failures and skips", "Singleton leaders", "Singleton failures",
+	"Time since a lost or unknown run"}
 
 // Every query of the dashboard is answered, with the labels that its legend names.
 func TestQueriesAreAnswered(t *testing.T) {
