@@ -18,7 +18,7 @@ func ExampleFence_Admit() {
 	}
 
 	settle := func(ctx context.Context, db *sql.DB, invoice string, token fencing.Token) error {
-		tx, err := db.BeginTx(ctx, nil)
+		tx, err := db.BeginTx(ctx, nil) // in MySQL and MariaDB, IdleTimeout needs fence.Transact instead
 		if err != nil {
 			return err
 		}

@@ -14,6 +14,14 @@ const (
 // silent for d. Without it, a holder whose machine dies after Admit can block the next holder for hours. With it, the
 // resource is free about 1.5 times d after the death at the latest.
 //
+// Check two things before you set it:
+//
+//   - In MySQL and MariaDB, every transaction that calls Admit must come from [Fence.Transact]. With this option, Admit
+//     fails in a transaction from BeginTx.
+//   - A healthy transaction is rolled back too if the database sees no activity for d. That includes a slow loop over a
+//     query's rows, in PostgreSQL too: once the rows are buffered, reading them sends nothing to the database. So d must
+//     exceed the time of the whole loop, not only the time for one row.
+//
 // It does not bound:
 //
 //   - a statement that still runs, or waits for another lock. Set a statement timeout.
@@ -24,12 +32,11 @@ const (
 //     retransmission limit.
 //   - waiting transactions under innodb_rollback_on_timeout, each of which adds d. Lower innodb_lock_wait_timeout.
 //
-// d must be between one second and 12 hours, and is rounded up to whole seconds. It limits each pause, not the length
-// of a statement or of the transaction. Stricter limits of the session stay in force, and other transactions on the
-// same connection are not affected.
+// d must be between one second and 12 hours, and is rounded up to whole seconds. It limits each pause that the
+// database sees, not the time in which the database executes a statement. Stricter limits of the session stay in force,
+// and other transactions on the same connection are not affected.
 //
-// PostgreSQL must be version 9.6 or later. In MySQL and MariaDB, the transaction must come from [Fence.Transact], or
-// Admit fails. In SQLite the option has no effect, since a process's locks end with it.
+// PostgreSQL must be version 9.6 or later. In SQLite the option has no effect, since a process's locks end with it.
 //
 // In PostgreSQL, also behind PgBouncer in transaction mode, it lowers idle_in_transaction_session_timeout,
 // tcp_user_timeout, tcp_keepalives_idle and tcp_keepalives_interval. In MySQL and MariaDB it lowers wait_timeout,
