@@ -4,7 +4,8 @@
 FROM golang:1.26 AS build
 WORKDIR /src
 COPY . .
-RUN CGO_ENABLED=0 go build -trimpath -o /app ./examples/kubernetes
+# The final image has no time zone files. timetzdata embeds them, for schedules with CRON_TZ.
+RUN CGO_ENABLED=0 go build -trimpath -tags timetzdata -o /app ./examples/kubernetes
 
 FROM scratch
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/

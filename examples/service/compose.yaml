@@ -28,7 +28,8 @@ services:
       dockerfile_inline: |
         FROM golang:1.26 AS build
         COPY . /src
-        RUN cd /src && CGO_ENABLED=0 go build -o /service ./examples/service
+        # The final image has no time zone files. timetzdata embeds them, for schedules with CRON_TZ.
+        RUN cd /src && CGO_ENABLED=0 go build -tags timetzdata -o /service ./examples/service
         FROM scratch
         COPY --from=build /service /service
         ENTRYPOINT ["/service"]
