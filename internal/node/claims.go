@@ -29,18 +29,67 @@ func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bo
 	if now := m.Clock.Now(); planned.Sub(now) > limits.MaxTickAhead {
 		return false, &locktype.TickError{Job: job, Planned: planned, Now: now}
 	}
+	knownCluster, _ := n.ClaimsFrom()
+	record, err := n.recordBeforeSkip(ctx, job, planned)
+	if err != nil {
+		return false, err
+	}
 	won, last, err := n.ClaimRun(ctx, job, planned)
 	now := m.Clock.Now() // other processes may have claimed later runs during the call
 	switch {
+	case errors.Is(err, ErrSkipped) && n.KnowsEarlierCluster(knownCluster, record):
+		n.ReportSkipped(job, ErrSkipped, planned)
 	case errors.Is(err, ErrSkipped):
-		m.Log.Warn("skipping a run that was planned before this cluster began: an earlier cluster may have granted it", "job", job, "planned", planned)
-		n.jobs.Update(job, func(s *locktype.JobStats) { s.Skips++ })
+		n.ReportUnknown(job, planned)
 	case err == nil && last.Skipped:
 		err = skipError(job, planned)
 	case err == nil && !won && time.UnixMilli(last.Tick).Sub(now) > limits.MaxTickAhead:
 		err = &locktype.TickError{Job: job, Planned: planned, Now: now, Last: last}
 	}
 	return won, err
+}
+
+// recordBeforeSkip returns the job's record if the run may precede the cluster, and otherwise the zero value. The claim
+// would overwrite the evidence of an earlier cluster.
+func (n *Node) recordBeforeSkip(ctx context.Context, job string, planned time.Time) (record locktype.JobInfo, err error) {
+	from, applies := n.ClaimsFrom()
+	mayPrecedeCluster := applies && (from.IsZero() || planned.Before(from))
+	if !mayPrecedeCluster {
+		return record, nil
+	}
+	if err := check.ContextAndName(ctx, job); err != nil {
+		return record, err
+	}
+	if err := n.AwaitClockLead(ctx); err != nil { // its error says why there is no cluster yet
+		return record, err
+	}
+	record, err = n.LastClaim(ctx, job)
+	if ctx.Err() == nil { // a process may be allowed to claim but not to read
+		return record, nil
+	}
+	return record, err
+}
+
+// LastClaim returns a job's record, or the zero value if no run has been claimed. The read is linearizable.
+func (n *Node) LastClaim(ctx context.Context, job string) (locktype.JobInfo, error) {
+	registers, err := n.reader.Jobs(ctx, job)
+	if err != nil || len(registers) == 0 || registers[0].Name != job {
+		return locktype.JobInfo{}, err
+	}
+	return registers[0], nil
+}
+
+// KnowsEarlierCluster reports whether this process, or a job's record, shows that the cluster has replaced another.
+// Otherwise this may be a first deployment. knownCluster is an earlier result of ClaimsFrom.
+func (n *Node) KnowsEarlierCluster(knownCluster time.Time, record locktype.JobInfo) bool {
+	if in, ok := n.role.(*Instance); ok {
+		if foundings, _ := in.discovery.Foundings(); foundings > 1 {
+			return true
+		}
+	}
+	from, _ := n.ClaimsFrom()
+	hasChangedCluster := !knownCluster.IsZero() && !knownCluster.Equal(from)
+	return hasChangedCluster || record.Restored
 }
 
 // ClaimRun claims the run of a job that is planned for the given time. Its results are those of
