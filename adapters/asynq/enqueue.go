@@ -1,6 +1,7 @@
 package asynqlock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -67,6 +68,9 @@ func (s *Scheduler) enqueueDue(e *entry) {
 		}
 		if err == nil {
 			info, err = s.enqueue(e, planned)
+			if err != nil && !isDuplicate(err) {
+				e.claimer.Abandon(planned, cmp.Or(s.ctx.Err(), err)) // the error of Redis would hide a shutdown
+			}
 		}
 		s.report(info, err)
 	}
@@ -76,6 +80,11 @@ func (s *Scheduler) report(info *asynq.TaskInfo, err error) {
 	if f := s.opts.Scheduler.PostEnqueueFunc; f != nil {
 		f(info, err)
 	}
+}
+
+// isDuplicate reports whether asynq has refused a task because Redis already has it.
+func isDuplicate(err error) bool {
+	return errors.Is(err, asynq.ErrTaskIDConflict) || errors.Is(err, asynq.ErrDuplicateTask)
 }
 
 // checkLeader returns nil if this replica is the leader now.
@@ -100,7 +109,7 @@ func (s *Scheduler) enqueue(e *entry, planned time.Time) (*asynq.TaskInfo, error
 		switch {
 		case err == nil:
 			return info, nil
-		case errors.Is(err, asynq.ErrTaskIDConflict), errors.Is(err, asynq.ErrDuplicateTask), ctx.Err() != nil:
+		case isDuplicate(err), ctx.Err() != nil:
 			return nil, err
 		}
 		select {

@@ -130,6 +130,7 @@ func (s *Scheduler) Register(name, cronspec string, task *asynq.Task, opts ...as
 	}
 	e := &entry{name: name, task: task, opts: opts, claimer: once.NewClaims(s.claimStore, name, s.opts.Patience),
 		dueTimes: once.NewDiary(times, s.now(), s.opts.CatchUp)}
+	e.claimer.Lateness = max(s.opts.Patience, s.opts.CatchUp) // the next leader may still enqueue the task
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, other := range s.entries {

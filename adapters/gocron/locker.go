@@ -61,6 +61,7 @@ type jobState struct {
 	interval time.Duration // for a gocron.DurationJob or "@every"; otherwise 0
 	oneTime  bool          // whether the job is a gocron.OneTimeJob
 	claimer  *once.Claims  // claims the job's runs
+	follower *jobState     // finds the planned times while this replica does not lead, so that they do not count as attempted
 
 	fromCompletion bool            // gocron.WithIntervalFromCompletion
 	overlapPolicy  overlapPolicy   // what happens to a run while another is in progress
@@ -100,6 +101,7 @@ func (l *locker) report(name string, err error) {
 func (l *locker) lock(ctx context.Context, name string) (gocron.Lock, error) {
 	if l.elector != nil {
 		if err := l.elector.IsLeader(ctx); err != nil {
+			l.expectRun(ctx, name)
 			return nil, err
 		}
 	}
@@ -124,13 +126,26 @@ func (l *locker) lock(ctx context.Context, name string) (gocron.Lock, error) {
 		return nil, fmt.Errorf("%w: %q", ErrTaken, name)
 	}
 	lock, err := js.beginRun(ctx, name)
-	if errors.Is(err, quorumlock.ErrDenied) || errors.Is(err, quorumlock.ErrQuota) {
+	if once.IsRefusal(err) {
 		// A process may be allowed to claim but not to lock. It has already claimed the run, so skipping here would
 		// keep the job from ever running on any replica.
 		l.report(name, fmt.Errorf("gocronlock: running without the singleton lock: %w", err))
 		return noopLock{}, nil
 	}
 	return lock, err
+}
+
+// expectRun has the due run reported if nobody claims it. A replica that does not lead cannot tell whether any replica does.
+func (l *locker) expectRun(ctx context.Context, name string) {
+	l.mu.Lock()
+	js, started := l.jobs[name], l.started
+	l.mu.Unlock()
+	if js == nil {
+		return
+	}
+	if planned, _, err := js.follower.dueTime(l.clock.Now(), started); err == nil {
+		js.claimer.Expect(ctx, planned)
+	}
 }
 
 // setRunning records that the scheduler starts or stops. Like gocron, it ignores a second start.

@@ -40,7 +40,8 @@ type Options struct {
 	Elector *Elector
 	// OnError is called when a run is skipped although no other replica is known to have claimed it, for example
 	// without a quorum, or because it was planned before a new cluster began. Default: only gocron's own AfterLockError
-	// is called, and not for planned times that gocron itself passed over.
+	// is called, and not for planned times that gocron itself passed over. With or without OnError, a lost run is logged,
+	// and counted in quorumlock.Stats.Jobs.
 	//
 	// It is also called when a run of a singleton job (gocron.WithSingletonMode) continues without its lock: the error
 	// matches quorumlock.ErrLost, ErrDenied or ErrQuota. gocron's AfterLockError is not called for these.
@@ -204,6 +205,7 @@ func (l *locker) storeJob(js *jobState, name string, calendarStep uint) error {
 			return ErrSameName
 		}
 	}
+	js.follower = &jobState{job: js.job, interval: js.interval, oneTime: js.oneTime}
 	l.jobs[name] = js
 	return nil
 }

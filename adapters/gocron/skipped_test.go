@@ -2,6 +2,7 @@ package gocronlock
 
 import (
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -64,6 +65,7 @@ func TestTimesBehindALongRun(t *testing.T) {
 					time.Sleep(2500 * time.Millisecond)
 				}), c.option)
 				time.Sleep(5 * time.Second)
+				require.Equal(t, c.missed, node.Stats().Jobs["job"].Skips > 0)
 				if !c.missed {
 					require.Empty(t, reports)
 					return
@@ -73,4 +75,36 @@ func TestTimesBehindALongRun(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRunWithoutAnElectedReplicaIsCounted(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	synctest.Test(t, func(t *testing.T) {
+		node := locktest.New(t, locktest.Config{Instances: 1}).Node(1)
+		const interval = 20 * time.Second
+		blocker, err := node.Acquire(t.Context(), "leader")
+		require.NoError(t, err)
+		var runs atomic.Int32
+		start := func() {
+			elector := NewElector(node, "leader")
+			t.Cleanup(elector.Stop)
+			s, err := NewScheduler(node, Options{Elector: elector})
+			require.NoError(t, err)
+			t.Cleanup(func() { require.NoError(t, s.Shutdown()) })
+			_, err = s.NewJob(gocron.DurationJob(interval), gocron.NewTask(func() { runs.Add(1) }), gocron.WithName("job"))
+			require.NoError(t, err)
+			s.Start()
+		}
+		start()
+		time.Sleep(interval + 15*time.Second)
+		require.EqualValues(t, 1, node.Stats().Jobs["job"].Skips)
+
+		start()
+		require.NoError(t, blocker.Release(t.Context()))
+		time.Sleep(interval)
+		require.EqualValues(t, 1, runs.Load())
+		require.EqualValues(t, 1, node.Stats().Jobs["job"].Skips, "the follower finds the leader's claim")
+	})
 }

@@ -52,6 +52,7 @@ func TestSingletonWithoutItsLock(t *testing.T) {
 			require.Equal(t, 1, early, want)
 			require.ErrorIs(t, <-reports, want)
 			require.Empty(t, reports)
+			require.Zero(t, node.Stats().Jobs["billing/report"].Skips)
 		})
 	}
 }

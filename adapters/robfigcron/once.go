@@ -33,7 +33,8 @@ type Options struct {
 	// the election of a new Raft leader. Default: 10 s.
 	Patience time.Duration
 	// OnError is called when a run is abandoned although no other replica is known to have claimed it, for example
-	// without a quorum, or because it was planned before a new cluster began. Default: the run is skipped silently.
+	// without a quorum, or because it was planned before a new cluster began. With or without OnError, a lost run is logged,
+	// and counted in quorumlock.Stats.Jobs.
 	//
 	// With Singleton, it is also called when a run loses its lock and continues: the error matches quorumlock.ErrLost.
 	OnError func(job string, err error)
@@ -109,6 +110,9 @@ func singletonJob(node *quorumlock.Node, name string, j cron.Job, o Options) cro
 	return cron.FuncJob(func() {
 		end, err := singleton.TryBegin(context.Background())
 		if err != nil {
+			if once.IsRefusal(err) {
+				singleton.Abandon(err)
+			}
 			if o.OnError != nil && !errors.Is(err, quorumlock.ErrHeld) {
 				o.OnError(name, err)
 			}

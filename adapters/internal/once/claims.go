@@ -2,6 +2,7 @@ package once
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -17,20 +18,30 @@ type Register interface {
 
 // Claims sends the claims for one job, one at a time. A claim reserves a planned time for this replica, so that no
 // other replica runs it. Claiming a time also claims all earlier times, so a replica must get the result for one before
-// it claims the next. It is safe for concurrent use.
+// it claims the next. It logs and counts the runs that no replica gets. It is safe for concurrent use.
 type Claims struct {
+	// Lateness is how long another process may take to claim a run once the cluster responds. After that, the run is
+	// reported as skipped. The default is the timeout of a claim. Change it only before the first claim.
+	Lateness time.Duration
+
 	store   Register
-	node    *quorumlock.Node // nil if store is a fake
+	node    *node.Node // nil if store is a fake
 	job     string
 	timeout time.Duration
 	sem     chan struct{} // FIFO semaphore: holds a value while no claim is in flight
+
+	// sem guards these fields.
+	doubts       []doubt
+	isWatching   bool  // watch is running
+	lastReported int64 // the tick of the last run that was found lost; two doubts may cover the same run
 }
 
 // NewClaims returns the Claims for a job. Each claim is abandoned after timeout.
 func NewClaims(r Register, job string, timeout time.Duration) *Claims {
-	c := &Claims{store: r, job: job, timeout: timeout, sem: make(chan struct{}, 1)}
+	c := &Claims{Lateness: timeout, store: r, job: job, timeout: timeout, sem: make(chan struct{}, 1)}
 	if n, ok := r.(*quorumlock.Node); ok {
-		c.node, c.store = n, (*node.Node)(n) // the public ClaimTime hides node.ErrSkipped
+		c.node = (*node.Node)(n)
+		c.store = c.node // the public ClaimTime hides node.ErrSkipped
 	}
 	c.sem <- struct{}{}
 	return c
@@ -55,42 +66,67 @@ func (c *Claims) ClaimAfter(ctx context.Context, planned time.Time, passed Sched
 				Quote(c.job), missed.UTC().Format(time.RFC3339Nano), planned.UTC().Format(time.RFC3339Nano)))
 		}
 	}()
-	select {
-	case <-c.sem:
-	case <-ctx.Done():
+	if !c.lock(ctx) {
 		return false, fmt.Errorf("claim of %s for %s: %w", Quote(c.job), planned.UTC().Format(time.RFC3339Nano), ctx.Err())
 	}
-	defer func() { c.sem <- struct{}{} }()
+	defer c.unlock()
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	missed = c.firstUnclaimed(ctx, passed, planned)
+	if c.node == nil {
+		won, err := c.store.ClaimTime(ctx, c.job, planned)
+		return won && err == nil, err
+	}
+
+	own := c.newDoubt(planned)
+	earlier := doubt{planned: planned.Add(-time.Millisecond), passed: passed, cluster: own.cluster}
+	hasPassedOver := hasTimeBefore(passed, planned)
+	if hasPassedOver {
+		c.addLocked(earlier)
+	}
+	var record quorumlock.JobInfo
+	hasRecord := false
+	if len(c.doubts) > 0 {
+		var err error
+		record, err = c.readRecord(ctx)
+		hasRecord = err == nil
+	}
+	if hasRecord && hasPassedOver {
+		if unclaimed := earlier.after(record.Tick); len(unclaimed) > 0 {
+			missed = unclaimed[0]
+		}
+	}
+
 	won, err := c.store.ClaimTime(ctx, c.job, planned)
+	var overdue int64
+	if err == nil || errors.Is(err, node.ErrSkipped) {
+		overdue = earlier.planned.UnixMilli() // nobody can claim an earlier time any more
+	} else {
+		own.err = err
+		c.noteFailureLocked(own)
+	}
+	if hasRecord {
+		c.settleLocked(record, overdue)
+	}
 	return won && err == nil, err
 }
 
-// firstUnclaimed returns the first of times between the job's last claim and end, or zero if none is known.
-func (c *Claims) firstUnclaimed(ctx context.Context, times Schedule, end time.Time) time.Time {
-	if times == nil || c.node == nil {
-		return time.Time{}
+// lock waits for the caller's turn. It returns false if ctx ends first.
+func (c *Claims) lock(ctx context.Context) bool {
+	select {
+	case <-c.sem:
+		return true
+	case <-ctx.Done():
+		return false
 	}
-	firstAfter := func(t time.Time) time.Time {
-		if next := times.Next(t); next.Before(end) {
-			return next
-		}
-		return time.Time{}
+}
+
+func (c *Claims) unlock() { c.sem <- struct{}{} }
+
+// hasTimeBefore reports whether times, which may be nil, begins before end.
+func hasTimeBefore(times Schedule, end time.Time) bool {
+	if times == nil {
+		return false
 	}
-	first := firstAfter(time.Time{})
-	if first.IsZero() {
-		return first
-	}
-	ctx, cancel := context.WithTimeout(ctx, c.timeout/2) // the rest is for the claim
-	defer cancel()
-	jobs, err := c.node.Jobs(ctx, c.job)
-	switch {
-	case err != nil: // a process may be allowed to claim but not to read
-		return time.Time{}
-	case len(jobs) > 0 && jobs[0].Name == c.job:
-		return firstAfter(time.UnixMilli(jobs[0].Tick).Add(time.Millisecond - 1)) // a tick covers its whole millisecond
-	}
-	return first
+	first := times.Next(time.Time{})
+	return !first.IsZero() && first.Before(end)
 }

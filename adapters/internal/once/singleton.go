@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 )
 
@@ -49,15 +48,13 @@ func singletonLock(job string) string {
 }
 
 // TryBegin begins a run, which lasts until end is called. The error matches quorumlock.ErrHeld if another run is in
-// progress. The user has asked for that skip, so the adapters pass it to no callback, and it is counted here.
+// progress. The user has asked for that skip, so the adapters pass it to no callback.
+//
+// After an error, the run is reported as skipped, unless IsRefusal leaves that to the caller.
 func (s *Singleton) TryBegin(ctx context.Context) (end func(context.Context) error, err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	hold, err := s.node.TryAcquire(ctx, s.lock)
-	if errors.Is(err, quorumlock.ErrHeld) {
-		(*node.Node)(s.node).JobStats().Update(s.job, func(stats *quorumlock.JobStats) { stats.Skips++ })
-	}
-	return s.watchHold(hold, err)
+	return s.watchHold(s.node.TryAcquire(ctx, s.lock))
 }
 
 // Begin is like TryBegin, but waits for the other runs until ctx ends.
@@ -65,9 +62,18 @@ func (s *Singleton) Begin(ctx context.Context) (end func(context.Context) error,
 	return s.watchHold(s.node.Acquire(ctx, s.lock))
 }
 
+// IsRefusal reports whether err means that this process may not take the lock. The caller then either runs the job without
+// the lock, or calls Abandon.
+func IsRefusal(err error) bool {
+	return errors.Is(err, quorumlock.ErrDenied) || errors.Is(err, quorumlock.ErrQuota)
+}
+
 // watchHold takes the result of an acquire, watches the hold for a loss, and returns the function that ends the run.
 func (s *Singleton) watchHold(hold *quorumlock.Hold, err error) (func(context.Context) error, error) {
 	if err != nil {
+		if !IsRefusal(err) {
+			s.Abandon(err)
+		}
 		return nil, err
 	}
 	stop, stopped := make(chan struct{}), make(chan struct{})

@@ -1,0 +1,35 @@
+package once
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/node"
+)
+
+// Abandon reports a run that this process has claimed but cannot begin.
+func (c *Claims) Abandon(planned time.Time, err error) {
+	if c.node != nil {
+		abandon(c.node, c.job, planned, err)
+	}
+}
+
+// Abandon is like Claims.Abandon, for a caller that does not know the planned time.
+func (s *Singleton) Abandon(err error) {
+	n := (*node.Node)(s.node)
+	abandon(n, s.job, time.Time{}, err)
+}
+
+func abandon(n *node.Node, job string, planned time.Time, err error) {
+	if isShutdown(err) {
+		n.JobLogger(job).Warn("a claimed run is abandoned, because its scheduler or node is stopping", "err", err)
+		return
+	}
+	n.ReportSkipped(job, err, planned)
+}
+
+func isShutdown(err error) bool {
+	return errors.Is(err, context.Canceled) || errors.Is(err, quorumlock.ErrClosed)
+}
