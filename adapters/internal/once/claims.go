@@ -86,7 +86,12 @@ func (c *Claims) ClaimAfter(ctx context.Context, planned time.Time, passed Sched
 	var record quorumlock.JobInfo
 	hasRecord := false
 	if len(c.doubts) > 0 {
-		var err error
+		err := c.awaitQuorum(ctx)
+		if err != nil {
+			own.err = err
+			c.noteFailureLocked(own)
+			return false, err
+		}
 		record, err = c.readRecord(ctx)
 		hasRecord = err == nil
 	}

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
@@ -105,10 +107,21 @@ func (c *Claims) watch() {
 	}
 }
 
-// readRecord reads the job's record. It gets most of a claim's timeout, so that it precedes the first claim after an
-// outage, which overwrites the record. The claim gets the rest, because a failing read must not stop the job.
+// awaitQuorum waits for the job's Raft group, as a claim would. The first claim after an outage overwrites the record, so
+// the record must be read between this wait and that claim. awaitQuorum returns an error only if ctx has ended.
+func (c *Claims) awaitQuorum(ctx context.Context) error {
+	if strings.HasPrefix(c.job, quorumlock.FastPrefix) { // a lock of this name is not in the job's group
+		return nil
+	}
+	if _, err := c.node.Reader().Describe(ctx, c.job); err != nil && ctx.Err() != nil {
+		return fmt.Errorf("claim of %s: %w", Quote(c.job), err)
+	}
+	return nil
+}
+
+// readRecord reads the job's record. That needs every Raft group, so it leaves half of the timeout to a claim.
 func (c *Claims) readRecord(ctx context.Context) (quorumlock.JobInfo, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout-c.timeout/10)
+	ctx, cancel := context.WithTimeout(ctx, c.timeout/2)
 	defer cancel()
 	return c.node.LastClaim(ctx, c.job)
 }

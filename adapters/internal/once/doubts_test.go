@@ -45,6 +45,7 @@ func (s *service) cutOff(ids ...uint64) time.Time {
 	planned := time.Now()
 	_, err := s.claims[1].Claim(s.t.Context(), planned)
 	require.ErrorIs(s.t, err, quorumlock.ErrNoQuorum)
+	require.ErrorIs(s.t, err, context.DeadlineExceeded)
 	return planned
 }
 
@@ -87,9 +88,10 @@ func TestRunLostInAnOutageIsReported(t *testing.T) {
 func TestNextClaimDoesNotHideALostRun(t *testing.T) {
 	withService(t, func(t *testing.T, s *service) {
 		s.cutOff(1, 2, 3)
+		s.cutOff(1, 2, 3)
 		s.heal()
 		s.win(1, time.Now())
-		require.EqualValues(t, 1, settled(t, s.claims[1]).Skips)
+		require.EqualValues(t, 2, settled(t, s.claims[1]).Skips)
 	})
 }
 
@@ -197,6 +199,17 @@ func TestOutageBeforeTheSingletonLockIsASkip(t *testing.T) {
 		s.Isolate(1)
 		_, err := NewSingleton(s.Node(1), "job", patience, nil).TryBegin(t.Context())
 		require.Error(t, err)
+		require.EqualValues(t, 1, settled(t, s.claims[1]).Skips)
+	})
+}
+
+func TestOutageThatEndsLateInTheNextClaimIsASkip(t *testing.T) {
+	testenv.SkipSlow(t)
+	withService(t, func(t *testing.T, s *service) {
+		s.claims[1] = NewClaims(s.Node(1), "job", 40*time.Second)
+		s.cutOff(1, 2, 3)
+		time.AfterFunc(36500*time.Millisecond, s.Heal)
+		s.win(1, time.Now())
 		require.EqualValues(t, 1, settled(t, s.claims[1]).Skips)
 	})
 }
