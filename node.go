@@ -192,9 +192,11 @@ func (n *Node) ClaimTick(ctx context.Context, job string, tick int64) (bool, err
 // the clock, then call [Admin.ForgetJob].
 //
 // A cluster with Options.Discover may have replaced another, and cannot know all that was claimed there. So ClaimTime
-// returns false for a time before the cluster began to grant locks. It logs that, counts it in Stats.Jobs, and [Node.Jobs]
-// shows the run as skipped. For the same reason it waits until the planned time, if that is still to come by this
-// process's clock or, at an instance, by those of most instances.
+// returns false for a time before the cluster began to grant locks. For the same reason it waits until the planned time,
+// if that is still to come by this process's clock or, at an instance, by those of most instances.
+//
+// [Node.Jobs] shows a run from before the cluster as skipped. If an earlier cluster is known, ClaimTime also logs a warning
+// and counts a skip in Stats.Jobs. Otherwise, as in a first deployment, it sets JobStats.LastUnknown.
 //
 // ClaimTime is for programs that have a scheduler. Others should use [github.com/quorumlock/quorumlock/election.Cron].
 func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error) {

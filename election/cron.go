@@ -70,7 +70,7 @@ func Cron(ctx context.Context, node *quorumlock.Node, name string, schedule Sche
 	if err != nil {
 		return err
 	}
-	log := newLogger(c.log, node).With("job", name)
+	log := logqueue.New(cmp.Or(c.log, impl(node).ReportLogger())).With("job", name)
 	defer logqueue.Flush(log, logFlushTimeout)
 	stats := impl(node).JobStats()
 	defer stats.Retain(name)()

@@ -21,7 +21,7 @@ func TestErrorOfASingletonIsLoggedWithoutTheOption(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var output cronJob
 			log := slog.New(slog.NewTextHandler(&output, nil))
-			config := locktest.Config{Replicas: 1, Options: func(o *quorumlock.Options) { o.Logger = log }}
+			config := locktest.Config{Instances: 1, Options: func(o *quorumlock.Options) { o.Logger = log }}
 			if !nodeHasLogger {
 				config.Options = func(o *quorumlock.Options) { o.Logger = nil }
 				defer slog.SetDefault(slog.Default())

@@ -1,6 +1,7 @@
 package election
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,7 +63,7 @@ func Run(ctx context.Context, node *quorumlock.Node, name string, lead func(ctx 
 	}
 	defer impl(node).ElectionStats().Retain(name)()
 	r.backoff = backoff.Exponential{Min: minBackoff, Max: r.maxBackoff}
-	log := newLogger(r.log, node)
+	log := logqueue.New(cmp.Or(r.log, impl(node).ReportLogger()))
 	r.log = log.With("election", name)
 	defer func() { logqueue.Flush(r.log, logFlushTimeout) }()
 	for {

@@ -6,24 +6,15 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
-	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// JobLogger returns the logger for the lost runs of a job: the node's logger, or else slog.Default.
+// JobLogger returns the logger for the lost runs of a job.
 func (n *Node) JobLogger(job string) *slog.Logger {
-	log := n.manager.Log
-	handler := log.Handler()
-	if wrapper, ok := handler.(logqueue.Wrapper); ok { // an instance wraps even the handler that discards
-		handler = wrapper.QueuedHandler()
-	}
-	if handler == slog.DiscardHandler {
-		log = logqueue.New(slog.Default())
-	}
 	if check.Name(job) != nil { // the name may be huge
 		job = check.Quote(job)
 	}
-	return log.With("job", job)
+	return n.ReportLogger().With("job", job)
 }
 
 // ReportSkipped logs and counts runs that no process will make up. A zero time stands for an unknown planned time.
@@ -43,7 +34,7 @@ func (n *Node) ReportUnknown(job string, planned ...time.Time) {
 	if len(planned) == 0 {
 		return
 	}
-	n.JobLogger(job).Info("runs have no record: they may have happened, or the job may be new", describeRuns(planned)...)
+	n.JobLogger(job).Info("no record of earlier runs", describeRuns(planned)...)
 	latest := slices.MaxFunc(planned, time.Time.Compare).UTC()
 	n.jobs.Update(job, func(s *locktype.JobStats) {
 		if latest.After(s.LastUnknown) {
