@@ -42,19 +42,21 @@ func TestRetriesBackOffAfterRepeatedDeaths(t *testing.T) {
 }
 
 func TestDeathsCountUntilARunSucceeds(t *testing.T) {
-	withJob(t, func(t *testing.T, x *simtest.Sim, j *cronJob, _ []*quorumlock.Node) {
-		nodes, closeAll := clients(t, x, 6)
-		defer closeAll()
-		j.work = func(ctx context.Context, a attempt) error {
-			if a.planned == 120 {
-				return nil
+	for goodRun, want := range map[int][]int{60: {0, 0, 60, 120, 120, 180}, -1: {0, 0, 60}} {
+		withJob(t, func(t *testing.T, x *simtest.Sim, j *cronJob, _ []*quorumlock.Node) {
+			nodes, closeAll := clients(t, x, 6)
+			defer closeAll()
+			j.work = func(ctx context.Context, a attempt) error {
+				if a.planned == goodRun {
+					return nil
+				}
+				return dies(ctx, a)
 			}
-			return dies(ctx, a)
-		}
-		defer j.start(eachMinute, election.AtLeastOnce(), nodes...)()
-		advanceTo(230)
-		require.Equal(t, []int{0, 0, 60, 120, 180, 180}, j.planned())
-	})
+			defer j.start(eachMinute, election.AtLeastOnce(), nodes...)()
+			advanceTo(250)
+			require.Equal(t, want, j.planned(), "the third death in a row delays new runs too")
+		})
+	}
 }
 
 func TestLongRunRestartsAtMostTwiceInARollingUpdate(t *testing.T) {
@@ -160,7 +162,7 @@ func TestJobsOutlastAFullTable(t *testing.T) {
 	}{
 		"default":              {fullAt: 70, want: []int{60, 120, 180}},
 		"before the first run": {fullAt: 20},
-		"AtLeastOnce":          {opts: []election.Option{election.AtLeastOnce()}, fullAt: 70, want: []int{0, 60, 120, 120, 180}},
+		"AtLeastOnce":          {opts: []election.Option{election.AtLeastOnce()}, fullAt: 70, want: []int{0, 60, 120, 180}},
 		"MaxAttempts":          {opts: []election.Option{election.AtLeastOnce(), election.MaxAttempts(2)}, fullAt: 70, want: []int{0, 60, 120, 180}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -180,7 +182,8 @@ func TestJobsOutlastAFullTable(t *testing.T) {
 				advanceTo(190)
 				require.Equal(t, c.want, j.planned())
 				require.Contains(t, j.logged(), "cannot record")
-				require.Equal(t, name == "AtLeastOnce", statsOf(n).LastFailure.IsZero())
+				require.NotZero(t, statsOf(n).LastFailure)
+				require.Less(t, statsOf(n).Failures, uint64(20), "retries must back off")
 
 				err := election.Cron(t.Context(), n, "new", eachMinute, func(context.Context, time.Time, fencing.Token) error { return nil })
 				require.ErrorIs(t, err, quorumlock.ErrTooManyJobs)

@@ -71,12 +71,13 @@ func (r *jobRunner) claim(ctx context.Context, hold *quorumlock.Hold, plan *cron
 
 // claimRetry records a retry before it begins, so that it counts even if it kills the process.
 func (r *jobRunner) claimRetry(ctx context.Context, a cron.Attempt) (won bool, err error) {
-	if r.planner.MaxAttempts > 0 {
-		return r.raise(ctx, cron.AttemptMark, a.Tick())
+	won, err = r.raise(ctx, cron.AttemptMark, a.Tick())
+	// Without a limit, retries must go on where they can never be counted.
+	isUncountable := errors.Is(err, quorumlock.ErrDenied) || err == nil && a.Number == cron.MaxAttempts
+	if isUncountable && r.planner.MaxAttempts == 0 {
+		return true, nil
 	}
-	// Without a limit, a retry that cannot be counted is better than none.
-	err = r.record(ctx, cron.AttemptMark, a.Tick())
-	return err == nil, err
+	return won, err
 }
 
 // run calls the job for an attempt that was claimed.

@@ -36,7 +36,11 @@ func (r *jobRunner) record(ctx context.Context, mark string, tick int64) error {
 	if !isRefused(mark, err) {
 		return err
 	}
-	if _, isKnown := r.unstored[mark]; !isKnown {
+	known, isKnown := r.unstored[mark]
+	if isKnown && known.Tick >= tick { // the backoff counts from the first write
+		return nil
+	}
+	if !isKnown {
 		r.log.Error("the cluster cannot record how this job's runs end, so other processes take them for failed", "err", err)
 	}
 	if r.unstored == nil {

@@ -131,7 +131,7 @@ func (r *jobRunner) awaitTurn(ctx context.Context) (cron.Plan, error) {
 			until := cron.Time(plan.NotBefore)
 			if !hasWarned {
 				hasWarned = true
-				r.log.Warn("a retry is delayed, because processes keep dying while they run this job", "planned", cron.Time(plan.Attempt.Run), "until", until)
+				r.log.Warn("the job is delayed, because processes keep dying while they run it. Once that is fixed, `quorumlock jobs forget` ends the delay", "until", until)
 			}
 			// Planning again also notices ForgetJob, with which an operator ends the delay.
 			err = r.sleep(ctx, min(until.Sub(cron.Time(r.now())), clockCheckInterval))

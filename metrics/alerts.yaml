@@ -146,7 +146,7 @@ groups:
           severity: warning
         annotations:
           summary: The singleton {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} keeps failing
-          description: Its function or its health check fails again and again, or it keeps losing its lock. The log has the errors. The alert ends ten minutes after the last failure.
+          description: Its function or its health check fails again and again, or it keeps losing its lock. The log has the errors. The alert ends once a process leads, and nothing has failed for ten minutes.
       - alert: QuorumlockElections
         # The counter adds up all Raft groups, and has_leader has a series for each.
         expr: |

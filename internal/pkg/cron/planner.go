@@ -195,6 +195,9 @@ func (p *Planner) planAtMostOnce(plan *Plan, v view, after int64) {
 // planAtLeastOnce plans the latest run in (after, now], or else the retry of the last one.
 func (p *Planner) planAtLeastOnce(plan *Plan, v view, after, succeeded int64) {
 	if latest := p.Schedule.latest(after, v.now); latest != 0 {
+		if plan.NotBefore = p.endOfPause(v.Record, v.now); plan.NotBefore != 0 {
+			return
+		}
 		p.planFirstAttempt(plan, v, max(after, p.settled), latest)
 		plan.MayRepeat = plan.Claim != 0 && p.mayHaveRun(v, latest)
 	} else if v.last() > succeeded {

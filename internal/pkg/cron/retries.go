@@ -9,6 +9,11 @@ const (
 	// so the dead process is back before the run can kill another.
 	minDeathBackoff = 5 * time.Minute
 	maxDeathBackoff = time.Hour
+
+	// A single death is usually not the run's fault, so its retry gets the backoff of an error.
+	deathsToDelayRetries = 2
+	// Each run of a frequent job can kill a process too. But delaying new runs skips some, so it needs more evidence.
+	deathsToDelayRuns = 3
 )
 
 // planRetry plans the next attempt of the last run, if one is left.
@@ -33,10 +38,9 @@ func (p *Planner) planRetry(plan *Plan, r *Record, now int64) {
 	}
 }
 
-// endOfDeathBackoff returns the earliest time for a retry after repeated deaths, or else 0. A single death is usually not
-// the run's fault, so it gets the backoff of an error.
+// endOfDeathBackoff returns the earliest time for a retry after repeated deaths, or else 0.
 func (p *Planner) endOfDeathBackoff(r *Record, last Attempt, now int64) int64 {
-	if last.State != Died || last.Deaths < 2 {
+	if last.State != Died || last.Deaths < deathsToDelayRetries {
 		return 0
 	}
 	if last != p.lastDeath {
@@ -44,7 +48,15 @@ func (p *Planner) endOfDeathBackoff(r *Record, last Attempt, now int64) int64 {
 		p.lastDeathAt = r.attempted.ClaimedAt.UnixMilli()
 	}
 	p.lastDeathAt = min(p.lastDeathAt, now) // the clock that recorded the death may be ahead
-	return p.lastDeathAt + min(minDeathBackoff<<(last.Deaths-2), maxDeathBackoff).Milliseconds()
+	return p.lastDeathAt + min(minDeathBackoff<<(last.Deaths-deathsToDelayRetries), maxDeathBackoff).Milliseconds()
+}
+
+// endOfPause returns the time until which repeated deaths delay even a new run, or 0 if the run may start now.
+func (p *Planner) endOfPause(r *Record, now int64) int64 {
+	if end := p.endOfDeathBackoff(r, r.Attempt, now); end > now && r.deaths() >= deathsToDelayRuns {
+		return end
+	}
+	return 0
 }
 
 // FailedForGood returns the last run that has failed, and the time of its last failure. It returns 0 if that run has
@@ -61,6 +73,9 @@ func (p *Planner) FailedForGood(r *Record, plan *Plan) (run int64, at time.Time)
 	}
 	if r.Attempt.Run == run {
 		return run, r.attempted.ClaimedAt
+	}
+	if p.AtLeastOnce && p.succeeded > run { // release 21f55865 does not record whether a retry has succeeded
+		return 0, time.Time{}
 	}
 	return run, r.Failed.ClaimedAt
 }

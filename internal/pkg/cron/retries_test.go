@@ -73,3 +73,29 @@ func TestRetryPlans(t *testing.T) {
 		})
 	}
 }
+
+func TestNewRunsResumeAfterTheBackoffOfDeaths(t *testing.T) {
+	s := mustSchedule(t, Every(time.Minute))
+	record := RecordOf("a", []locktype.JobInfo{
+		{Name: "a", Tick: at(0)},
+		{Name: "a" + FailedMark, Tick: at(0)},
+		{Name: "a" + AttemptMark, Tick: Attempt{Run: at(0), Number: 1, State: Died, Deaths: 3}.Tick(), ClaimedAt: Time(at(.5))},
+		{Name: "a" + ScheduleMark, Tick: Registration{at(-1), s.fingerprint(at(-1))}.Tick()},
+	}, at(11))
+	p := Planner{Schedule: s, AtLeastOnce: true, Start: at(1)}
+	plan, _ := p.Plan(&record, at(10), 0)
+	require.Equal(t, Plan{NotBefore: at(10.5)}, plan)
+	plan, _ = p.Plan(&record, at(10.5), 0)
+	require.Equal(t, Attempt{Run: at(10), Number: 1, Deaths: 3}, plan.Attempt)
+	require.EqualValues(t, 9, plan.Missed.Count)
+}
+
+func TestOldFailureOfARecordWithoutAttemptsMayHaveBeenRetried(t *testing.T) {
+	for atLeastOnce, want := range map[bool]int64{false: at(1), true: 0} {
+		p := Planner{Schedule: mustSchedule(t, Every(time.Minute)), AtLeastOnce: atLeastOnce, Start: at(2.5)}
+		record := Record{Claimed: tick(2), Succeeded: tick(2), Failed: tick(1), limit: at(7)}
+		plan, _ := p.Plan(&record, at(2.5), 0)
+		lost, _ := p.FailedForGood(&record, &plan)
+		require.Equal(t, want, lost)
+	}
+}
