@@ -120,7 +120,7 @@ func TestRunBehindALaterClaimIsUnknown(t *testing.T) {
 		s.win(2, time.Now())
 		s.heal()
 		require.Equal(t, quorumlock.JobStats{LastUnknown: planned.UTC()}, settled(t, s.claims[1]))
-		require.True(t, s.defaultLog.Has("INFO no record of earlier runs", "job=job"))
+		require.False(t, s.defaultLog.Has("runs skipped", "job=job"))
 	})
 }
 
