@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/state/nameset"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -42,7 +43,7 @@ type listIndex struct {
 	sem        chan struct{} // cancelable mutex; guards the fields below
 	scan       *nameScan     // initial scan; nil once the index is built
 	initialLen int           // number of names that the initial scan found
-	names      nameSet
+	names      nameset.Set
 }
 
 // read takes up to ListChunk names, beginning at start, and describes those that are in use. It returns the start of
@@ -66,7 +67,7 @@ func (x *listIndex) read(ctx context.Context, prefix, start string, refresh bool
 	if err != nil {
 		return nil, "", err
 	}
-	names := x.names.rangeFrom(start, ListChunk)
+	names := x.names.RangeFrom(start, ListChunk)
 	names = slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, prefix) })
 	if len(names) == ListChunk {
 		next = successor(names[ListChunk-1])
@@ -77,7 +78,7 @@ func (x *listIndex) read(ctx context.Context, prefix, start string, refresh bool
 		if len(rest) > 0 && rest[0].Name == name {
 			rest = rest[1:]
 		} else {
-			x.names.remove(name) // a tracker records the name if it is used again
+			x.names.Remove(name) // a tracker records the name if it is used again
 		}
 	}
 	return infos, next, nil
@@ -91,7 +92,7 @@ func successor(name string) string { return name + "\x00" }
 func (x *listIndex) build(ctx context.Context) error {
 	names, err := x.scan.finish(ctx, x.local, x.prefix)
 	if err == nil {
-		x.scan, x.initialLen, x.names = nil, len(names), newNameSet(names)
+		x.scan, x.initialLen, x.names = nil, len(names), nameset.New(names)
 	}
 	return err
 }
@@ -112,11 +113,11 @@ func (x *listIndex) refresh() error {
 				chunk = slices.DeleteFunc(chunk, func(name string) bool { return !state.InUse(name) })
 			})
 			for _, name := range chunk {
-				x.names.add(name)
+				x.names.Add(name)
 			}
 		}
 	}
-	if x.names.len > 2*min(x.initialLen, totalLocks)+IndexSlack { // freed names that no read visits must not accumulate
+	if x.names.Len() > 2*min(x.initialLen, totalLocks)+IndexSlack { // freed names that no read visits must not accumulate
 		return errIndexOutdated
 	}
 	return nil

@@ -42,7 +42,7 @@ func ProbeIndexes(ls *State) map[string]IndexState {
 	defer ls.indexes.mu.Unlock()
 	all := make(map[string]IndexState)
 	for _, x := range ls.indexes.all {
-		all[x.prefix] = IndexState{x.names.len, func() (ok bool) {
+		all[x.prefix] = IndexState{x.names.Len(), func() (ok bool) {
 			_, _, ok = ls.Groups[0].Machine.Drain(x.trackers[0])
 			return ok
 		}}

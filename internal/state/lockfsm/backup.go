@@ -58,7 +58,7 @@ func (f *FSM) restoreTick(t wire.JobRecord) {
 		return // the initial members reject a backup that does not fit: see backup.Restoration.checkCapacity
 	}
 	name := strings.Clone(t.Job)
-	f.jobs[name] = &wire.Job{Name: name, Tick: t.Tick, By: sessions.ID{Replica: f.entry.Replica, Epoch: f.entry.Epoch}, At: t.At}
+	f.addJob(&wire.Job{Name: name, Tick: t.Tick, By: sessions.ID{Replica: f.entry.Replica, Epoch: f.entry.Epoch}, At: t.At})
 }
 
 // restoreDelay blocks grants of a name for the lock delay that its former holder requested, since that holder may not

@@ -75,6 +75,9 @@ func checkJobs(t Reporter, f *FSM) {
 	if len(f.jobs) > wire.MaxJobs {
 		t.Fatalf("%d jobs", len(f.jobs))
 	}
+	if indexed := slices.Collect(f.jobNames.From("")); !slices.Equal(indexed, slices.Sorted(maps.Keys(f.jobs))) {
+		t.Fatalf("the index of %d names differs from the %d jobs", len(indexed), len(f.jobs))
+	}
 	epochs := map[uint64]uint64{}
 	for p := range f.registry.Processes() {
 		epochs[p.Replica] = p.Epoch

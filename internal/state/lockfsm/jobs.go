@@ -1,8 +1,6 @@
 package lockfsm
 
 import (
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/state/wire"
@@ -20,7 +18,7 @@ func (f *FSM) claimTick(id sessions.ID, at int64, c *wire.Command) Cause {
 		return CauseTooManyJobs
 	case j == nil:
 		j = &wire.Job{Name: strings.Clone(c.Name)}
-		f.jobs[j.Name] = j
+		f.addJob(j)
 	case j.Tick == c.Extras.Tick && j.By == by && j.Call == c.Extras.CallID:
 		return NoCause
 	case j.Tick >= c.Extras.Tick:
@@ -30,8 +28,16 @@ func (f *FSM) claimTick(id sessions.ID, at int64, c *wire.Command) Cause {
 		f.wins.add(win{client: by, batch: f.entry.Batch, call: c.Extras.CallID})
 	}
 	j.Tick, j.By, j.Call, j.At = c.Extras.Tick, by, c.Extras.CallID, at
+	f.tickBounds.raise(j.Tick)
 	f.emit(Effect{Kind: tickClaimed, Session: by, Name: j.Name, N: uint64(j.Tick)})
 	return NoCause
+}
+
+// addJob stores the record of a job, and indexes it.
+func (f *FSM) addJob(j *wire.Job) {
+	f.jobs[j.Name] = j
+	f.jobNames.Add(j.Name)
+	f.tickBounds.raise(j.Tick)
 }
 
 // forgetJob deletes the record of a job, including its last claimed tick.
@@ -40,13 +46,14 @@ func (f *FSM) forgetJob(c *wire.Command) Cause {
 		return CauseNotFound
 	}
 	delete(f.jobs, c.Name)
+	f.jobNames.Remove(c.Name)
 	f.emit(Effect{Kind: jobForgotten, Name: c.Name})
 	return NoCause
 }
 
 func (f *FSM) jobList() []wire.Job {
 	jobs := make([]wire.Job, 0, len(f.jobs))
-	for _, name := range slices.Sorted(maps.Keys(f.jobs)) {
+	for name := range f.jobNames.From("") {
 		jobs = append(jobs, *f.jobs[name])
 	}
 	return jobs

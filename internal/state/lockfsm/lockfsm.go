@@ -14,6 +14,7 @@ import (
 	"unsafe"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/state/nameset"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/queue"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -32,6 +33,8 @@ type FSM struct {
 	table            table
 	timers           map[TimerID]timer // running timers; the leader proposes their expiry
 	jobs             map[string]*wire.Job
+	jobNames         nameset.Set // the keys of jobs, for reads by prefix
+	tickBounds       tickBounds
 
 	restoredBackup wire.Origin          // the backup that the cluster was bootstrapped from, and how many parts are applied
 	clusterID      wire.ClusterIdentity // the random ID that distinguishes this cluster from all others

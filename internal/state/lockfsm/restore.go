@@ -41,7 +41,7 @@ func restore(r io.Reader, maxLevel byte, clientOnly bool) (*FSM, error) {
 		f.replicaOfClient[b.Client] = b.HostProcess
 	}
 	for i := range head.Jobs {
-		f.jobs[head.Jobs[i].Name] = &head.Jobs[i]
+		f.addJob(&head.Jobs[i])
 	}
 	for p := range f.registry.Processes() {
 		if wire.IsEnrolledClient(p) {

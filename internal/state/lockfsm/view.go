@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"iter"
 	"maps"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
@@ -106,6 +107,17 @@ func (v View) Job(name string) *wire.Job { return v.f.jobs[name] }
 
 // Jobs yields the jobs in no particular order.
 func (v View) Jobs() iter.Seq[*wire.Job] { return maps.Values(v.f.jobs) }
+
+// JobsWithPrefix yields the jobs whose names have the prefix, sorted by name. It does not scan the other jobs.
+func (v View) JobsWithPrefix(prefix string) iter.Seq[*wire.Job] {
+	return func(yield func(*wire.Job) bool) {
+		for name := range v.f.jobNames.From(prefix) {
+			if !strings.HasPrefix(name, prefix) || !yield(v.f.jobs[name]) {
+				return
+			}
+		}
+	}
+}
 
 // DiskIDs returns the disk ID, the random identifier of a data directory, that each replica ID is bound to.
 func (v View) DiskIDs() map[uint64][16]byte { return maps.Clone(v.f.diskIDs) }

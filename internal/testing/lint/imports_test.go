@@ -10,7 +10,8 @@ var mayImport = map[string][]string{
 	"queue":                  {"sessions", "fencing"},
 	"locktype":               {"queue", "sessions", "fencing", "internal/state/wire", "internal/pkg/errs", "internal/pkg/limits", "internal/pkg/shard"},
 	"internal/state/wire":    {"queue", "sessions", "fencing"},
-	"internal/state/lockfsm": {"queue", "sessions", "fencing", "internal/state/wire"},
+	"internal/state/nameset": {},
+	"internal/state/lockfsm": {"queue", "sessions", "fencing", "internal/state/nameset", "internal/state/wire"},
 	"internal/state/machine": {"queue", "sessions", "fencing", "locktype", "internal/state/wire", "internal/state/lockfsm", "internal/engine/raft", "internal/link", "internal/pkg/..."},
 
 	// Small packages that several layers use.
@@ -48,7 +49,7 @@ var mayImport = map[string][]string{
 	"internal/session/quota":     role(),
 	"internal/session":           role("internal/session/...", "internal/protocol", "internal/holdctx"),
 	"internal/cluster/health":    role("internal/engine/peer", "internal/engine/raft"),
-	"internal/cluster/local":     role("internal/session", "internal/protocol", "internal/engine/raft"),
+	"internal/cluster/local":     role("internal/state/nameset", "internal/session", "internal/protocol", "internal/engine/raft"),
 	"internal/cluster/members":   role("internal/cluster/local", "internal/cluster/health", "internal/protocol", "internal/engine/..."),
 	"internal/cluster/backup":    role("internal/cluster/local", "internal/session", "internal/engine/..."),
 	"internal/client":            role("internal/session", "internal/session/quota", "internal/protocol", "internal/protocol/mux", "internal/cluster/health", "internal/engine/raft", "internal/link"),

@@ -1,38 +1,36 @@
-package local
+package nameset
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 func TestNameSetAgainstModel(t *testing.T) {
 	testenv.SkipSlow(t)
-	for _, seed := range simlog.Seeds(t, 2) {
-		rng := rand.New(rand.NewPCG(seed, 0))
-		var set nameSet
+	for stream := range uint64(2) {
+		rng := testenv.Rand(t, stream)
+		var set Set
 		var model []string
 		for step := range 20_000 {
 			name := fmt.Sprint(rng.IntN(4000))
 			i, found := slices.BinarySearch(model, name)
 			switch growing := step/5000%2 == 0; {
 			case growing && found:
-				set.add(name)
+				set.Add(name)
 			case growing:
-				set.add(name)
+				set.Add(name)
 				model = slices.Insert(model, i, name)
 			case len(model) > 0:
 				i = min(i, len(model)-1)
-				set.remove(model[i])
+				set.Remove(model[i])
 				model = slices.Delete(model, i, i+1)
 			}
 			i, _ = slices.BinarySearch(model, name)
-			n := 1 + rng.IntN(2*nameBlockSize)
-			if want := model[i:min(i+n, len(model))]; set.len != len(model) || !slices.Equal(want, set.rangeFrom(name, n)) {
+			n := 1 + rng.IntN(2*blockSize)
+			if want := model[i:min(i+n, len(model))]; set.Len() != len(model) || !slices.Equal(want, set.RangeFrom(name, n)) {
 				t.Fatalf("step %d: %d names from %q differ from the model", step, n, name)
 			}
 		}
