@@ -32,7 +32,11 @@ func (c *Conn) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
 
 // Jobs implements protocol.Reader. It returns the jobs whose names start with prefix.
 func (c *Conn) Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, error) {
-	return Query[[]locktype.JobInfo](ctx, c, protocol.Query{Kind: protocol.QueryJobs, Prefix: prefix})
+	return Query[[]locktype.JobInfo](ctx, c, jobsQuery(ctx, prefix))
+}
+
+func jobsQuery(ctx context.Context, prefix string) protocol.Query {
+	return protocol.Query{Kind: protocol.QueryJobs, Prefix: prefix, OneJob: protocol.OneJobPreferred(ctx)}
 }
 
 // Clients returns the clients that the cluster knows.
@@ -45,7 +49,7 @@ func (c *Conn) JobRegisters(ctx context.Context, prefix string) (registers []loc
 	decoded, err := Query[[]struct {
 		locktype.JobInfo
 		Restored *bool
-	}](ctx, c, protocol.Query{Kind: protocol.QueryJobs, Prefix: prefix})
+	}](ctx, c, jobsQuery(ctx, prefix))
 	for _, d := range decoded {
 		d.JobInfo.Restored = d.Restored != nil && *d.Restored
 		registers, mayBeRestored = append(registers, d.JobInfo), d.Restored == nil

@@ -40,6 +40,7 @@ type Query struct {
 	Prefix  string        `json:"Prefix,omitzero"`  // selects the names that start with it
 	After   string        `json:"After,omitzero"`   // last lock name already received
 	Notable bool          `json:"Notable,omitzero"` // the hint of PreferNotable
+	OneJob  bool          `json:"OneJob,omitzero"`  // the hint of PreferOneJob
 	Service *ServiceQuery `json:"Hosted,omitempty"` // a call of the lock service, the HTTP and gRPC API for other languages
 
 	// Holder limits the response to a QueryLock to one hold. A server of revision 0 lists all holders.
@@ -73,7 +74,7 @@ const (
 	QuerySessions = "sessions"
 	QueryClients  = "clients"
 	QueryMembers  = "members"
-	QueryJobs     = "jobs"   // Prefix: the matching jobs
+	QueryJobs     = "jobs"   // Prefix, OneJob: the matching jobs
 	QueryTick     = "tick"   // Name: a job's last tick (scheduled run), from the replica's local state
 	QueryQuorum   = "quorum" // Group: succeeds if a quorum responds
 	QueryWatch    = "watch"  // Prefix, Notable: a stream of events

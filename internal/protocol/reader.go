@@ -37,3 +37,15 @@ func PreferNotable(ctx context.Context) context.Context {
 
 // NotablePreferred reports whether ctx comes from PreferNotable.
 func NotablePreferred(ctx context.Context) bool { return ctx != nil && ctx.Value(notableKey{}) != nil }
+
+type oneJobKey struct{}
+
+// PreferOneJob returns a context that lets Jobs take its prefix for the whole name of a job. Jobs then returns only the
+// register of that name and its marks, so a read of "tenant/1" does not pay for "tenant/1000". It is only a hint, because
+// a replica of an earlier release ignores it. The read needs the same permission with and without the hint.
+func PreferOneJob(ctx context.Context) context.Context {
+	return context.WithValue(ctx, oneJobKey{}, true)
+}
+
+// OneJobPreferred reports whether ctx comes from PreferOneJob.
+func OneJobPreferred(ctx context.Context) bool { return ctx != nil && ctx.Value(oneJobKey{}) != nil }

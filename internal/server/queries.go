@@ -151,6 +151,9 @@ func (cc *clientConn) read(ctx context.Context, q protocol.Query) (any, error) {
 	case protocol.QuerySessions:
 		return srv.reader.Sessions(ctx)
 	case protocol.QueryJobs:
+		if q.OneJob {
+			ctx = protocol.PreferOneJob(ctx)
+		}
 		return srv.reader.Jobs(ctx, q.Prefix)
 	case protocol.QueryTick:
 		return srv.local.LastTick(ctx, q.Name), nil

@@ -83,18 +83,24 @@ func (ls *State) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
 	return slices.SortedFunc(maps.Values(byID), func(a, b locktype.SessionInfo) int { return a.ID.Compare(b.ID) }), nil
 }
 
-// Jobs lists the scheduled jobs whose names have the prefix, sorted by name.
+// Jobs lists the scheduled jobs whose names have the prefix, sorted by name. It follows the hint of protocol.PreferOneJob.
 func (ls *State) Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, error) {
 	if err := ls.barrierUnlessStaleAllowed(ctx); err != nil {
 		return nil, err
 	}
+	isOneJob := protocol.OneJobPreferred(ctx)
 	var infos []locktype.JobInfo
 	for _, g := range ls.Groups {
 		g.Machine.View(func(state lockfsm.View) {
-			for j := range state.Jobs() {
-				if strings.HasPrefix(j.Name, prefix) {
+			wanted := prefix
+			if isOneJob {
+				if j := state.Job(prefix); j != nil {
 					infos = append(infos, machine.JobInfo(j, ls.ClaimsFrom))
 				}
+				wanted = prefix + cron.MarkPrefix
+			}
+			for j := range state.JobsWithPrefix(wanted) {
+				infos = append(infos, machine.JobInfo(j, ls.ClaimsFrom))
 			}
 		})
 	}
@@ -175,8 +181,13 @@ func (g *Group) describeSessions() (infos []locktype.SessionInfo) {
 // future. A tick is a number, which is interpreted here as a Unix timestamp.
 func (ls *State) JobWarnings() (warnings []string) {
 	now, maxWarnings, omitted := ls.Clock.Now(), 3, 0
+	isTooFarAhead := func(tick int64) bool { return locktype.JobInfo{Tick: tick}.Ahead(now) > limits.MaxTickAhead }
 	for _, g := range ls.Groups {
 		g.Machine.View(func(state lockfsm.View) {
+			// The leader and every probe call Status, so a healthy cluster must not pay for a scan.
+			if !slices.ContainsFunc(state.TickBounds(), isTooFarAhead) {
+				return
+			}
 			for j := range state.Jobs() {
 				ahead := machine.JobInfo(j, ls.ClaimsFrom).Ahead(now)
 				name, mark := cron.CutMark(j.Name)

@@ -1,0 +1,85 @@
+package node_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/pkg/cron"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/locktest"
+)
+
+// claimSimilarJobs creates registers whose names begin with "tenant". It returns the registers of that job, and the others.
+func claimSimilarJobs(t *testing.T, n *quorumlock.Node) (own, others []string) {
+	own = []string{"tenant", "tenant" + cron.MarkPrefix + "of-a-later-release", "tenant" + cron.ScheduleMark, "tenant" + cron.SucceededMark}
+	others = []string{"tenant 1", "tenant#1", "tenant/1", "tenant/1" + cron.ScheduleMark}
+	for _, name := range append(others, own...) {
+		_, err := n.ClaimTick(t.Context(), name, 1)
+		require.NoError(t, err)
+	}
+	return own, others
+}
+
+func registerNames(t *testing.T, n *quorumlock.Node, job string) (names []string) {
+	registers, _, err := (*node.Node)(n).RegistersOfJob(t.Context(), job)
+	require.NoError(t, err)
+	for _, r := range registers {
+		names = append(names, r.Name)
+	}
+	return names
+}
+
+func TestRegistersOfJobAtAnInstance(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := locktest.New(t, locktest.Config{Instances: 1, Seed: testenv.Seed(t)}).Node(1)
+		own, _ := claimSimilarJobs(t, n)
+		require.Equal(t, own, registerNames(t, n, "tenant"))
+		require.Empty(t, registerNames(t, n, "ten"))
+	})
+}
+
+func TestRegistersOfJobAcrossGroupsNeedOnlyTheJobsPermission(t *testing.T) {
+	simtest.RunWithClientsOf(t, 3, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		l.Caller = link.Caller{Authorize: func(_ context.Context, verb, name string) error {
+			if verb == link.VerbList && name != "tenant" {
+				return errors.New("not for you")
+			}
+			return nil
+		}}
+		own, _ := claimSimilarJobs(t, l.Node(1))
+		require.Equal(t, own, registerNames(t, l.Node(2), "tenant"))
+		c := client()
+		require.Equal(t, own, registerNames(t, c, "tenant"))
+		_, _, err := (*node.Node)(c).RegistersOfJob(t.Context(), "tenant/1")
+		require.ErrorIs(t, err, quorumlock.ErrDenied)
+	})
+}
+
+// A hintlessStream renames the hint, so that it is an unknown key, as it is to a replica of an earlier release.
+type hintlessStream struct{ link.Stream }
+
+func (s hintlessStream) Send(frame []byte) error {
+	return s.Stream.Send(bytes.ReplaceAll(frame, []byte(`"OneJob"`), []byte(`"______"`)))
+}
+
+func TestRegistersOfJobFromAReplicaThatIgnoresTheHint(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		own, others := claimSimilarJobs(t, l.Node(1))
+		c, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{}, func(ctx context.Context) (link.Stream, error) {
+			stream, err := l.Dial(ctx)
+			return hintlessStream{stream}, err
+		})
+		require.NoError(t, err)
+		defer c.Close()
+		require.ElementsMatch(t, append(others, own...), registerNames(t, c, "tenant"))
+	})
+}
