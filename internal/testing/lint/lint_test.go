@@ -55,7 +55,7 @@ var mayRaft = []string{"internal/engine/replica", "internal/engine/datadir", "in
 // pure are the files that are told and never ask: of their answers, all replicas
 // must have the same. The state and rules of discovery are pure so that a table can test them.
 var pure = []string{
-	"internal/state/lockfsm/*.go", "queue/*.go", "sessions/*.go", "internal/state/wire/*.go",
+	"internal/state/lockfsm/*.go", "queue/*.go", "sessions/*.go", "internal/state/wire/*.go", "internal/state/nameset/*.go",
 	"internal/discovery/rules/*.go", "internal/discovery/state/*.go",
 }
 
@@ -79,6 +79,7 @@ var maySleep = map[string]string{
 	"internal/discovery/leader_test.go":           "it runs in bubbles of testing/synctest",
 	"internal/discovery/judge_test.go":            "it runs in bubbles of testing/synctest",
 	"internal/discovery/recorded_members_test.go": "it runs in bubbles of testing/synctest",
+	"election/cron_bench_unix_test.go":            "a benchmark that measures the processor time of a fixed period",
 	"remote/machine_test.go":                      "it runs in bubbles of testing/synctest",
 	"internal/testing/proctest/child_test.go":     "a process that works in small steps until it is stopped; nothing waits for it",
 	"internal/testing/testenv/testenv.go":         "load that leaves the processors to what it is a load on; nothing waits for it",
