@@ -75,7 +75,7 @@ func (r *jobRunner) now() int64 {
 // plan reads the job's record, which writes no log entry.
 func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
 	n := impl(r.node)
-	registers, mayBeRestored, err := n.JobRegisters(ctx, r.name)
+	registers, mayBeRestored, err := n.RegistersOfJob(ctx, r.name)
 	if err != nil {
 		return cron.Plan{}, err
 	}
