@@ -96,7 +96,8 @@ groups:
         #
         # The second part covers a run that fell due while all processes were down, and took the job's record with them. The
         # new processes can only call that run unknown. But Prometheus knows until when an old process was there to run it.
-        # That part ends with the next success, or after three hours.
+        # Such a process knew of a success, or was ready for a run that was due. That part ends with the next run, or after
+        # three hours.
         #
         # The last part is for releases up to 21f55865, which export only the counter. A new process may skip a run before
         # its first scrape, which increase() misses.
@@ -104,7 +105,13 @@ groups:
           max by (job, name, exported_name) (max_over_time(quorumlock_job_last_skip_timestamp_seconds[1h])) > time() - 3600
           or
           max by (job, name, exported_name) (max_over_time(quorumlock_job_last_unknown_timestamp_seconds[1h]))
-            > 15 + max_over_time((time() * group by (job, name, exported_name) (quorumlock_job_last_success_timestamp_seconds))[3h:15s])
+            > 15 + max_over_time((
+              time() * group by (job, name, exported_name) (
+                quorumlock_job_last_success_timestamp_seconds
+                  or (quorumlock_job_due_timestamp_seconds <= time() + 15) > quorumlock_job_last_unknown_timestamp_seconds
+                    and on (job, instance) quorumlock_ready == 1
+              )
+            )[3h:15s])
           or
           count by (job, name, exported_name) (
             (

@@ -101,6 +101,12 @@ func TestJobAlertsReportOnlyLostRuns(t *testing.T) {
 			m.runUntil(125)
 			m.replaceAll(185)
 		}},
+		"all pods restart twice, and the second pods export no success": {schedule: frequent, opts: []election.Option{election.Drain(8 * time.Second)}, successes: 2, alerts: []string{"ClusterReplaced"}, event: func(m *jobMonitor) {
+			m.runUntil(110)
+			m.replaceAll(110)
+			m.runUntil(162)
+			m.replaceAll(170)
+		}},
 		"an interrupted run": {schedule: daily, event: (*jobMonitor).interrupt, alerts: []string{"JobFailed"}},
 		"a drained run":      {schedule: daily, event: (*jobMonitor).interrupt, successes: 1, opts: []election.Option{election.Drain(8 * time.Second)}},
 		"a retried run":      {schedule: daily, event: (*jobMonitor).interrupt, successes: 1, opts: []election.Option{election.AtLeastOnce(), election.StartingDeadline(time.Hour)}},
