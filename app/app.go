@@ -97,6 +97,7 @@ func waitForJobs(ctx context.Context, group *errgroup.Group) error {
 	case err := <-done:
 		return err
 	case <-time.After(drainTimeout + time.Second):
-		return fmt.Errorf("app: a job is still running after its context ended: %w", context.Cause(ctx))
+		return fmt.Errorf("app: a job is still running after its context ended: %w. Serve waits %v for jobs, so an election.Drain must be shorter",
+			context.Cause(ctx), drainTimeout)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -119,7 +120,7 @@ func TestStartingDeadlineEndsTheRetries(t *testing.T) {
 		advanceTo(60)
 		require.Len(t, j.all(), 5, "at the seconds 10, 11, 12, 14 and 18")
 		require.WithinRange(t, statsOf(nodes[0]).LastFailure, second(18), second(19))
-		require.Contains(t, j.logged(), "run given up")
+		require.Regexp(t, "run given up.*StartingDeadline", j.logged())
 	})
 }
 
@@ -145,6 +146,21 @@ func TestMaxAttemptsCountsErrorsAndDeaths(t *testing.T) {
 			require.Equal(t, []int{0, 0, 0, 60, 60, 60}, j.planned())
 		})
 	}
+}
+
+func TestAnotherProcessLogsThatAnInterruptedRunIsGivenUp(t *testing.T) {
+	withJob(t, func(t *testing.T, _ *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
+		j.work = takes(time.Hour)
+		j.opts = []election.Option{election.MaxAttempts(1)}
+		stop := j.start(eachHour, election.AtLeastOnce(), nodes[0])
+		advanceTo(12)
+		defer j.start(eachHour, election.AtLeastOnce(), nodes[1])()
+		advanceTo(14)
+		stop()
+		advanceTo(20)
+		require.Len(t, j.all(), 1)
+		require.Equal(t, 1, strings.Count(j.logged(), "it has reached MaxAttempts"))
+	})
 }
 
 func TestInvalidCronOptions(t *testing.T) {

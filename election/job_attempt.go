@@ -110,7 +110,7 @@ func (r *jobRunner) run(ctx context.Context, hold *quorumlock.Hold, plan *cron.P
 	err := errors.Join(r.call(jobCtx, planned, hold.Token()), hold.Err())
 	r.updateStats(func(s *quorumlock.JobStats) { s.LastDuration = r.env.LeaseClock() - began })
 	if err != nil && draining.Err() != nil && hold.Err() == nil {
-		return fmt.Errorf("the ctx of Cron ended, as in a shutdown, and election.Drain gave the run %v to finish: %w", r.drain, err)
+		return fmt.Errorf("the ctx of Cron ended, as in a shutdown, and the run had %v to finish (see election.Drain): %w", r.drain, err)
 	}
 	return err
 }

@@ -1,6 +1,7 @@
 package election
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
@@ -16,18 +17,18 @@ func (r *jobRunner) reportFailure(a cron.Attempt, err error) {
 	r.updateStats(func(s *quorumlock.JobStats) { s.Failures++ })
 }
 
-// reportFinalFailure reports a run that has no retry left, unless run is 0. Every process learns of such a run from the
+// reportFinalFailure reports the last run that has failed with no retry left. Every process learns of such a run from the
 // record, so the report outlasts the process in which the run failed.
-func (r *jobRunner) reportFinalFailure(run int64, at time.Time) {
-	if run == 0 {
-		return
+func (r *jobRunner) reportFinalFailure(record *cron.Record, plan *cron.Plan) {
+	run, at := r.planner.FailedForGood(record, plan)
+	if run != 0 {
+		r.updateStats(func(s *quorumlock.JobStats) { s.LastFailure = at })
 	}
-	r.updateStats(func(s *quorumlock.JobStats) { s.LastFailure = at })
-	hasSeenItFail := run == r.lastFailure.Run
-	if r.planner.AtLeastOnce && hasSeenItFail && run != r.lastGivenUp {
-		r.lastGivenUp = run
-		r.log.Error("run given up: it has reached MaxAttempts, or a retry would come after its StartingDeadline or the next run", "planned", cron.Time(run))
+	// A process that starts later does not log the run again.
+	if isNews := run != 0 && run == r.pendingRun; isNews && r.planner.AtLeastOnce {
+		r.log.Error("run given up", "planned", cron.Time(run), "why", r.planner.WhyGivenUp(record, run))
 	}
+	r.pendingRun = cmp.Or(plan.Abandoned.Run, plan.Attempt.Run)
 }
 
 func (r *jobRunner) reportMiss(m cron.Miss) {
@@ -52,8 +53,7 @@ func (r *jobRunner) reportRepeat(run int64) {
 		return
 	}
 	r.lastRepeat = run
-	r.log.Warn("starting a run that may already have happened: the job is new, or its record was lost. "+
-		"election.StartingDeadline limits how late a run can start", "planned", cron.Time(run))
+	r.log.Warn("starting a run that may already have happened: the job is new, or its record was lost or is from an earlier cluster", "planned", cron.Time(run))
 }
 
 // keepFinalStats lets a scrape see a lost run after the schedule has ended, which it does in all processes at once.

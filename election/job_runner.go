@@ -31,7 +31,7 @@ type jobRunner struct {
 
 	began       time.Duration                 // by the lease clock
 	lastFailure cron.Attempt                  // the last attempt that this process has reported as failed
-	lastGivenUp int64                         // the last run that it has reported as given up
+	pendingRun  int64                         // the run that was due or in progress at the last read of the record
 	lastRepeat  int64                         // the last run that it has reported as a possible repeat
 	unstored    map[string]quorumlock.JobInfo // by suffix: the marks that the cluster has refused to store
 }
@@ -95,7 +95,7 @@ func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
 	r.updateStats(func(s *quorumlock.JobStats) {
 		s.Due, s.LastSuccess = cron.Time(due), cmp.Or(record.Succeeded.ClaimedAt, s.LastSuccess)
 	})
-	r.reportFinalFailure(r.planner.FailedForGood(&record, &plan))
+	r.reportFinalFailure(&record, &plan)
 	return plan, r.planner.Schedule.Err()
 }
 

@@ -84,7 +84,7 @@ type JobStats struct {
 	Skips        uint64        // planned runs that this process found missed, and that will not be made up
 
 	// LastFailure is when the last run failed for good, in any process. With election.AtLeastOnce, a run fails for good
-	// only when no retry is left. It is zero if no such run is known.
+	// only when no retry is left. It is zero if this process knows of no such run.
 	LastFailure time.Time `json:",omitzero"`
 	// LastSkip is when this process last added to Skips, or zero.
 	LastSkip time.Time `json:",omitzero"`

@@ -1,6 +1,9 @@
 package cron
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 const (
 	// maxBackoff is the longest delay of a retry after an error, in units of Schedule.Unit.
@@ -23,9 +26,8 @@ func (p *Planner) planRetry(plan *Plan, r *Record, now int64) {
 	begin := max(now, notBefore)
 	nextRun := p.Schedule.Next(now)
 
-	isExhausted := p.MaxAttempts > 0 && last.Number >= p.MaxAttempts
 	isReplaced := nextRun != 0 && nextRun <= begin
-	if isExhausted || isReplaced || p.IsTooLate(last.Run, begin) {
+	if p.isExhausted(last) || isReplaced || p.IsTooLate(last.Run, begin) {
 		return
 	}
 	plan.Attempt = Attempt{Run: last.Run, Number: min(last.Number+1, MaxAttempts), State: Begun, Deaths: last.Deaths}
@@ -78,6 +80,22 @@ func (p *Planner) FailedForGood(r *Record, plan *Plan) (run int64, at time.Time)
 		return 0, time.Time{}
 	}
 	return run, r.Failed.ClaimedAt
+}
+
+// WhyGivenUp says why a run that has failed for good gets no retry.
+func (p *Planner) WhyGivenUp(r *Record, run int64) string {
+	next := p.Schedule.Next(run)
+	switch {
+	case p.isExhausted(r.attemptOf(run)):
+		return "it has reached MaxAttempts"
+	case p.IsTooLate(run, cmp.Or(next, never)):
+		return "a retry would miss the StartingDeadline"
+	}
+	return "the next run is due before a retry"
+}
+
+func (p *Planner) isExhausted(last Attempt) bool {
+	return p.MaxAttempts > 0 && last.Number >= p.MaxAttempts
 }
 
 // backoff returns the time until the next retry. Retries count from the first failure, so that more processes do not make
