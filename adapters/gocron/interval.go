@@ -20,6 +20,11 @@ func startAtMultiple(d gocron.JobDefinition) gocron.JobOption {
 		gocron.WithDisabledDistributedJobLocker(true), gocron.WithDistributedJobLocker(new(locker))) // no run is claimed
 }
 
+// detectOwnStart returns a job option that stores in found whether the user has chosen the start. It must precede startAtMultiple.
+func detectOwnStart(found *bool) gocron.JobOption {
+	return detectOptionsLike(found, gocron.WithStartAt(gocron.WithStartImmediately()), gocron.WithStartAt(gocron.WithStartDateTimePast(time.Unix(1, 0))))
+}
+
 // startOption implements startAtMultiple for the jobs that have neither singleRun nor any of the exceptions.
 func startOption[J any, O ~func(*J, time.Time) error](interval time.Duration, startAt func(time.Time) O, singleRun O, exceptions ...O) O {
 	return func(j *J, now time.Time) error {

@@ -63,6 +63,7 @@ type jobState struct {
 	claimer  *once.Claims  // claims the job's runs
 	follower *jobState     // finds the planned times while this replica does not lead, so that they do not count as attempted
 
+	hasOwnStart    bool            // gocron.WithStartAt
 	fromCompletion bool            // gocron.WithIntervalFromCompletion
 	overlapPolicy  overlapPolicy   // what happens to a run while another is in progress
 	singleton      *once.Singleton // the cluster lock that keeps runs from overlapping
@@ -140,7 +141,7 @@ func (l *locker) expectRun(ctx context.Context, name string) {
 	l.mu.Lock()
 	js, started := l.jobs[name], l.started
 	l.mu.Unlock()
-	if js == nil {
+	if js == nil || js.displacesRuns() {
 		return
 	}
 	if planned, _, err := js.follower.dueTime(l.clock.Now(), started); err == nil {
@@ -208,9 +209,14 @@ func (js *jobState) dueTime(now, started time.Time) (time.Time, timeList, error)
 	return time.Time{}, nil, ErrNotPlanned
 }
 
+// displacesRuns reports whether the user wants a long run to displace the next run.
+func (js *jobState) displacesRuns() bool {
+	return js.fromCompletion || js.overlapPolicy == overlapSkips
+}
+
 // passedOver returns the known planned times between the last attempt and due, as they would have been claimed.
 func (js *jobState) passedOver(times []time.Time, started, due time.Time) (passed timeList) {
-	if js.fromCompletion || js.overlapPolicy == overlapSkips { // a long run is meant to displace the next
+	if js.displacesRuns() {
 		return nil
 	}
 	for _, t := range slices.Concat(js.lastPlan, times) {

@@ -41,3 +41,13 @@ func detectOption[J any](found *bool, option func(*J, time.Time) error) func(*J,
 		return nil
 	}
 }
+
+// detectOptionsLike is detectOption for any of several options, with any argument.
+func detectOptionsLike[J any](found *bool, options ...func(*J, time.Time) error) func(*J, time.Time) error {
+	return func(j *J, _ time.Time) error {
+		for _, option := range options {
+			*found = *found || hasOptionLike(j, option)
+		}
+		return nil
+	}
+}

@@ -120,7 +120,7 @@ func (s *scheduler) Update(id uuid.UUID, d gocron.JobDefinition, t gocron.Task, 
 func (s *scheduler) add(d gocron.JobDefinition, options []gocron.JobOption, create func([]gocron.JobOption) (gocron.Job, error)) (gocron.Job, error) {
 	defer s.locker.beginAdd()()
 	js := new(jobState)
-	j, err := create(append(slices.Clip(options), startAtMultiple(d), detectOverlapPolicy(&js.overlapPolicy),
+	j, err := create(append(slices.Clip(options), detectOwnStart(&js.hasOwnStart), startAtMultiple(d), detectOverlapPolicy(&js.overlapPolicy),
 		detectOption(&js.fromCompletion, gocron.WithIntervalFromCompletion())))
 	if err != nil || j == nil {
 		return j, err
@@ -204,6 +204,9 @@ func (l *locker) storeJob(js *jobState, name string, calendarStep uint) error {
 		if _, err := other.job.NextRuns(1); !errors.Is(err, gocron.ErrJobNotFound) {
 			return ErrSameName
 		}
+	}
+	if js.hasOwnStart { // each replica fires at its own point in the interval
+		js.claimer.Lateness += js.interval
 	}
 	js.follower = &jobState{job: js.job, interval: js.interval, oneTime: js.oneTime}
 	l.jobs[name] = js

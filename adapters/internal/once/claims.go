@@ -70,11 +70,8 @@ func (c *Claims) ClaimAfter(ctx context.Context, planned time.Time, passed Sched
 		return false, fmt.Errorf("claim of %s for %s: %w", Quote(c.job), planned.UTC().Format(time.RFC3339Nano), ctx.Err())
 	}
 	defer c.unlock()
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
-	defer cancel()
 	if c.node == nil {
-		won, err := c.store.ClaimTime(ctx, c.job, planned)
-		return won && err == nil, err
+		return c.send(ctx, planned)
 	}
 
 	own := c.newDoubt(planned)
@@ -101,7 +98,7 @@ func (c *Claims) ClaimAfter(ctx context.Context, planned time.Time, passed Sched
 		}
 	}
 
-	won, err := c.store.ClaimTime(ctx, c.job, planned)
+	won, err := c.send(ctx, planned)
 	var overdue int64
 	if err == nil || errors.Is(err, node.ErrSkipped) {
 		overdue = earlier.planned.UnixMilli() // nobody can claim an earlier time any more
@@ -112,6 +109,14 @@ func (c *Claims) ClaimAfter(ctx context.Context, planned time.Time, passed Sched
 	if hasRecord {
 		c.settleLocked(record, overdue)
 	}
+	return won, err
+}
+
+// send makes one claim. It gets the whole timeout, so that the reads before it cannot cost the run.
+func (c *Claims) send(ctx context.Context, planned time.Time) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	won, err := c.store.ClaimTime(ctx, c.job, planned)
 	return won && err == nil, err
 }
 

@@ -32,6 +32,7 @@ type doubt struct {
 
 	err      error     // of this process's claim; nil if it made none
 	claimant uint64    // this process's ID before that claim
+	began    time.Time // of that claim, in the precision of the record
 	cluster  time.Time // the start of the cluster that this process knew then, or zero
 
 	wasReady bool // the node is known to have been ready at or before the planned time
@@ -65,7 +66,7 @@ func (c *Claims) Expect(ctx context.Context, planned time.Time) {
 func (c *Claims) newDoubt(planned time.Time) doubt {
 	cluster, _ := c.node.ClaimsFrom()
 	m := c.node.SessionManager()
-	return doubt{planned: planned, claimant: m.ID().Replica, cluster: cluster, wasReady: m.IsReady()}
+	return doubt{planned: planned, claimant: m.ID().Replica, began: m.Clock.Now().Truncate(time.Millisecond), cluster: cluster, wasReady: m.IsReady()}
 }
 
 func (c *Claims) addLocked(d doubt) {
@@ -108,18 +109,20 @@ func (c *Claims) watch() {
 }
 
 // awaitQuorum waits for the job's Raft group, as a claim would. The first claim after an outage overwrites the record, so
-// the record must be read between this wait and that claim. awaitQuorum returns an error only if ctx has ended.
+// the record must be read between this wait and that claim. awaitQuorum returns an error only if ctx or the timeout has ended.
 func (c *Claims) awaitQuorum(ctx context.Context) error {
 	if strings.HasPrefix(c.job, quorumlock.FastPrefix) { // a lock of this name is not in the job's group
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
 	if _, err := c.node.Reader().Describe(ctx, c.job); err != nil && ctx.Err() != nil {
 		return fmt.Errorf("claim of %s: %w", Quote(c.job), err)
 	}
 	return nil
 }
 
-// readRecord reads the job's record. That needs every Raft group, so it leaves half of the timeout to a claim.
+// readRecord reads the job's record. That needs every Raft group, so it must not delay a claim for long.
 func (c *Claims) readRecord(ctx context.Context) (quorumlock.JobInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout/2)
 	defer cancel()
@@ -140,7 +143,8 @@ func (c *Claims) settleLocked(record quorumlock.JobInfo, overdue int64) {
 		notRun := d.after(max(record.Tick, c.lastReported))
 		if d.err != nil && tick <= record.Tick {
 			isClaimantHidden := tick < record.Tick || record.Restored
-			hasCommittedLate := record.Replica == d.claimant || record.Replica == self
+			hasOwnID := record.Replica == d.claimant || record.Replica == self
+			hasCommittedLate := hasOwnID && !record.ClaimedAt.Before(d.began) // a replica keeps its ID through a restart
 			if isClaimantHidden {
 				unknown = append(unknown, d.planned)
 			} else if hasCommittedLate {
