@@ -191,3 +191,21 @@ func TestJobsOutlastAFullTable(t *testing.T) {
 		})
 	}
 }
+
+func TestUnstoredSuccessesAreNoDeaths(t *testing.T) {
+	testenv.SkipSlow(t)
+	synctest.Test(t, func(t *testing.T) {
+		n := locktest.New(t, locktest.Config{Replicas: 1, Seed: testenv.Seed(t)}).Node(1)
+		j := &cronJob{t: t, opts: []election.Option{election.MaxAttempts(1)}}
+		j.work = func(_ context.Context, a attempt) error {
+			if a.number == 1 {
+				fillJobTable(t, n)
+			}
+			return nil
+		}
+		advanceTo(10)
+		defer j.start(eachMinute, election.AtLeastOnce(), n, n, n, n, n)()
+		advanceTo(310)
+		require.Equal(t, []int{0, 60, 120, 180, 240, 300}, j.planned())
+	})
+}

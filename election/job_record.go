@@ -83,6 +83,9 @@ func (r *jobRunner) recordOutcome(ctx context.Context, result outcome) error {
 
 // recordFailure raises FailedMark last, since that mark alone would hide a death in a first attempt.
 func (r *jobRunner) recordFailure(ctx context.Context, a cron.Attempt, state cron.AttemptState) error {
+	if len(r.unstored) > 0 { // the other processes cannot store their outcomes either, so a missing outcome proves no death
+		state = cron.Failed
+	}
 	if r.planner.AtLeastOnce {
 		if err := r.record(ctx, cron.AttemptMark, a.Ended(state).Tick()); err != nil {
 			return err

@@ -53,6 +53,8 @@ func (m *jobMonitor) runUntil(second int) {
 func (m *jobMonitor) replaceAll(second int) {
 	for _, n := range m.Running() {
 		m.resign[n]()
+	}
+	for _, n := range m.Running() {
 		n.Stop()
 		m.Delete(n)
 	}
