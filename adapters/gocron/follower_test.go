@@ -1,7 +1,6 @@
 package gocronlock
 
 import (
-	"context"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -28,6 +27,7 @@ func TestFollowerOfAHealthyLeaderCountsNoSkip(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				node := locktest.New(t, locktest.Config{Replicas: 1}).Node(1)
 				var runs atomic.Int32
+				endRuns := make(chan struct{})
 				start := func() {
 					elector := NewElector(node, "leader")
 					t.Cleanup(elector.Stop)
@@ -39,11 +39,11 @@ func TestFollowerOfAHealthyLeaderCountsNoSkip(t *testing.T) {
 					if option == nil {
 						option = gocron.WithStartAt(gocron.WithStartDateTime(time.Now().Add(time.Second)))
 					}
-					_, err = s.NewJob(gocron.DurationJob(time.Minute), gocron.NewTask(func(ctx context.Context) {
+					_, err = s.NewJob(gocron.DurationJob(time.Minute), gocron.NewTask(func() {
 						runs.Add(1)
 						select {
 						case <-time.After(c.takes):
-						case <-ctx.Done():
+						case <-endRuns:
 						}
 					}), gocron.WithName("job"), option)
 					require.NoError(t, err)
@@ -54,6 +54,9 @@ func TestFollowerOfAHealthyLeaderCountsNoSkip(t *testing.T) {
 				time.Sleep(25 * time.Second)
 				start()
 				time.Sleep(3 * time.Minute)
+				// gocron's Shutdown spins while a run is in progress, and simulated time then stands still.
+				close(endRuns)
+				time.Sleep(5 * time.Second)
 				require.NotZero(t, runs.Load())
 				require.Zero(t, node.Stats().Jobs["job"].Skips, "%d runs", runs.Load())
 			})

@@ -109,14 +109,17 @@ func (c *Claims) watch() {
 }
 
 // awaitQuorum waits for the job's Raft group, as a claim would. The first claim after an outage overwrites the record, so
-// the record must be read between this wait and that claim. awaitQuorum returns an error only if ctx or the timeout has ended.
+// the record must be read between this wait and that claim. awaitQuorum returns an error only if the wait ends without a
+// quorum. A read that is merely slow must not cost the run.
 func (c *Claims) awaitQuorum(ctx context.Context) error {
 	if strings.HasPrefix(c.job, quorumlock.FastPrefix) { // a lock of this name is not in the job's group
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	if _, err := c.node.Reader().Describe(ctx, c.job); err != nil && ctx.Err() != nil {
+	_, err := c.node.Reader().Describe(ctx, c.job)
+	hasTimedOut := err != nil && ctx.Err() != nil
+	if hasTimedOut && c.node.Status().Health.Level == quorumlock.HealthNoMajority {
 		return fmt.Errorf("claim of %s: %w", Quote(c.job), err)
 	}
 	return nil

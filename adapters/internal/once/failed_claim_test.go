@@ -57,7 +57,7 @@ func TestReadsLeaveTimeForTheClaim(t *testing.T) {
 			cancel()
 			time.Sleep(time.Until(next))
 		}
-		require.Greater(t, plain, 30)
-		require.Greater(t, adapter, 30)
+		require.Greater(t, plain, 35)
+		require.Greater(t, adapter, 35)
 	})
 }
