@@ -24,6 +24,7 @@ const (
 type Directory struct {
 	parent     string      // of a temporary directory; "" for Options.Dir
 	parentMode fs.FileMode // with which parent is created again
+	keepsFiles bool        // set by tests; only Close reads it
 
 	sem  chan struct{} // held while a replica runs in the subdirectory, and while that is read or removed; guards the fields below
 	path string
@@ -216,7 +217,7 @@ func (d *Directory) Release() {
 // Close releases the directory, and removes a temporary one.
 func (d *Directory) Close() error {
 	d.Release()
-	if d.isTemporary() && isOwnDir(d.path) {
+	if d.isTemporary() && !d.keepsFiles && isOwnDir(d.path) {
 		return os.RemoveAll(d.path)
 	}
 	return nil

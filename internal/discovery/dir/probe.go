@@ -2,8 +2,9 @@ package dir
 
 // Only tests use this file. It is not a test file, because the tests of package discovery need it.
 
-// KeepAtClose makes Close leave a temporary directory behind, as a killed process does.
-func (d *Directory) KeepAtClose() { d.parent = "" }
+// KeepAtClose makes Close leave a temporary directory behind, as a killed process does. Call it from the goroutine
+// that calls Close.
+func (d *Directory) KeepAtClose() { d.keepsFiles = true }
 
 // Path returns the directory's path, also after Close.
 func (d *Directory) Path() string { return d.path }
