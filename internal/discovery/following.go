@@ -91,6 +91,9 @@ func (in *Instance) learnRoleLocked(r *report.Report, listsUs bool) {
 		if h != nil {
 			h.setNewcomersLocked(announced.Newcomers)
 		}
+		if h != nil && r.Address != in.state.Address() {
+			h.toldOfUnlisted = announced.HasUnlisted
+		}
 	}
 	voters := in.state.Cluster().Voters()
 	isMember := h != nil && (voters[h.ID] == in.state.Address() || slices.Contains(announced.NonVoters, h.ID))

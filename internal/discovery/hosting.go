@@ -38,6 +38,8 @@ type hosted struct {
 	newcomers []uint64           // as last passed to the replica
 	drainErr  error
 	isLast    bool // the instance is shutting down, and no other can take the only vote
+
+	toldOfUnlisted bool // Roles.HasUnlisted, as another leader last announced it
 }
 
 func (h *hosted) setNewcomersLocked(ids []uint64) {

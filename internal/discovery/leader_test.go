@@ -66,3 +66,25 @@ func TestLastVoterStopsOnlyByACurrentList(t *testing.T) {
 		require.Equal(t, stop, steps(true), "the lists may never agree")
 	})
 }
+
+func TestNewLeaderReliesOnTheFormerLeaderOnlyForAWhile(t *testing.T) {
+	runInBubble(t, "unlisted instance", func(t *testing.T, f *fixture) {
+		in, c := f.open(1), clusterOf(1, 5, 1)
+		h := &hosted{Replica: &state.Replica{ID: 1, Cluster: c}, toldOfUnlisted: true}
+		l := &leadership{in: in.Instance, hosted: h, since: in.Uptime()}
+		in.answer(1)
+		in.state.Adopt(in.now(), c)
+		leaving := func() plan.Situation {
+			s, ok := l.situation([]raft.Membership{{}}, nil)
+			require.True(t, ok)
+			s.Members[0].Leaving = true
+			return s
+		}
+		require.Empty(t, leaving().Steps())
+		require.True(t, leaving().Roles().HasUnlisted, "the leadership may move again")
+
+		time.Sleep(in.times.Notice)
+		require.Equal(t, []plan.Step{{Kind: plan.StepStop, ID: 1}}, leaving().Steps(), "the instance has not reported")
+		require.False(t, leaving().Roles().HasUnlisted)
+	})
+}

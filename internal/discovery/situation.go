@@ -109,9 +109,13 @@ func (l *leadership) addCandidatesLocked(s *plan.Situation) {
 			}
 		}
 	}
-	// New instances report only to the leader, so a follower does not notice that its list is behind.
+	// New instances report only to the leader, so a follower does not notice that its list is behind. A new leader
+	// relies on the former leader's word until those instances have found it.
+	isNewLeader := in.Uptime()-l.since < in.times.Notice
+	expectsUnlisted := isNewLeader && l.hosted.toldOfUnlisted
+	s.HasUnlisted = expectsUnlisted || hasUnlistedCandidate(in.state, in.now())
 	wasReadAsFollower := in.state.List.AskedAt < l.since
-	mayBeBehind := in.state.List.MayBeBehind || wasReadAsFollower || listsDiffer || hasUnlistedCandidate(in.state, in.now())
+	mayBeBehind := in.state.List.MayBeBehind || wasReadAsFollower || listsDiffer || s.HasUnlisted
 	s.StaleList = in.state.List.Err == nil && mayBeBehind
 }
 

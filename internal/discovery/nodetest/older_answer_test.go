@@ -48,6 +48,29 @@ func TestLocksSurviveAnUpdateWhileTheListGoesBackInTime(t *testing.T) {
 	}
 }
 
+// An instance without a replica reports only to the leader, once a second. The old instances stop in less time than that,
+// so the last voter may not have heard from the hidden instance itself.
+func TestNewLeaderWaitsForAnInstanceThatAnOlderAnswerHides(t *testing.T) {
+	testenv.SkipSlow(t)
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(5)).Up()
+		old := d.Running()
+		hidden := d.Add(1)[0]
+		hold := hidden.Hold("report")
+		d.List.AnswerWith(func(*testcluster.Node) ([]string, error) { return testcluster.Addresses(old...), nil })
+		time.Sleep(15 * time.Second) // the followers forget the hidden instance
+
+		leader, _ := d.Roles()
+		heal := d.Partition(hidden) // so that its next report certainly comes late
+		time.AfterFunc(1500*time.Millisecond, heal)
+		time.AfterFunc(3*time.Second, func() { d.List.AnswerWith(nil) })
+		d.Terminate(leader)
+		d.Terminate(d.Except(hidden)...)
+		d.AwaitHealthy(time.Minute)
+		require.NoError(t, hold.Validate(testenv.Within(t, time.Minute)))
+	})
+}
+
 // The successor's list names a deleted pod, so the successor cannot adopt the cluster of one yet.
 func TestLastVoterWaitsForASuccessorThatAnOlderAnswerHides(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -38,13 +38,14 @@ type Step struct {
 
 // A Situation is what the leader knows when it plans.
 type Situation struct {
-	Self       uint64
-	HighestID  uint64        // of any member, present or removed
-	Members    InstanceInfos // sorted by ID
-	Candidates InstanceInfos
-	Unasked    bool // a listed address may be about to become a candidate
-	StaleList  bool // the next answer of Discover may name a candidate
-	Overdue    bool // the situation has been unsettled for too long to wait any further
+	Self        uint64
+	HighestID   uint64        // of any member, present or removed
+	Members     InstanceInfos // sorted by ID
+	Candidates  InstanceInfos
+	Unasked     bool // a listed address may be about to become a candidate
+	StaleList   bool // the next answer of Discover may name a candidate
+	HasUnlisted bool // see report.Roles
+	Overdue     bool // the situation has been unsettled for too long to wait any further
 
 	// The highest number of voters within timing.ProvenAge. After that time, the voters that still run are proven.
 	RecentVoters int
@@ -222,7 +223,7 @@ func (s Situation) retirement(unwanted InstanceInfos) []Step {
 
 // Roles returns what the leader announces of its plan.
 func (s Situation) Roles() *report.Roles {
-	r := &report.Roles{Newcomers: s.Members.filter(InstanceInfo.isNewcomer).ids()}
+	r := &report.Roles{Newcomers: s.Members.filter(InstanceInfo.isNewcomer).ids(), HasUnlisted: s.HasUnlisted}
 	isDecided := s.Overdue || !s.IsUnsettled()
 	promotionIsDue := s.wantedVoters().Has(func(m InstanceInfo) bool { return !m.Voting })
 	if isDecided && !promotionIsDue {

@@ -99,11 +99,17 @@ type ReplicaState struct {
 type Roles struct {
 	NonVoters []uint64 `json:"non_voters,omitempty"` // those that have caught up, and are not about to be promoted
 	Newcomers []uint64 `json:"newcomers,omitempty"`
+
+	// HasUnlisted tells the next leader of an instance that could host a replica, and that a cached list may hide.
+	HasUnlisted bool `json:"has_unlisted,omitempty"`
 }
 
 // Equal reports whether other, which may be nil, has the same roles.
 func (r *Roles) Equal(other *Roles) bool {
-	return other != nil && slices.Equal(r.NonVoters, other.NonVoters) && slices.Equal(r.Newcomers, other.Newcomers)
+	if other == nil || r.HasUnlisted != other.HasUnlisted {
+		return false
+	}
+	return slices.Equal(r.NonVoters, other.NonVoters) && slices.Equal(r.Newcomers, other.Newcomers)
 }
 
 // A RaftState is a replica's own view of its cluster.
