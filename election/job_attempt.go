@@ -120,16 +120,10 @@ func (r *jobRunner) withDrain(ctx context.Context, planned time.Time) (draining 
 	if r.drain == 0 {
 		return ctx, func() {}
 	}
-	draining, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
-	unregister := context.AfterFunc(ctx, func() {
+	return outlast(ctx, func(extended context.Context) {
 		r.log.Info("waiting for a run to finish before stopping", "planned", planned, "for", r.drain)
-		_ = sleep(draining, r.drain)
-		cancel(context.Cause(ctx))
+		_ = sleep(extended, r.drain)
 	})
-	return draining, func() {
-		unregister()
-		cancel(nil)
-	}
 }
 
 // call recovers from a panic, which would otherwise end one process after the other.

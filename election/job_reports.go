@@ -32,19 +32,13 @@ func (r *jobRunner) reportFinalFailure(record *cron.Record, plan *cron.Plan) {
 }
 
 func (r *jobRunner) reportMiss(m cron.Miss) {
-	if unknown := m.Unknown; unknown.Count > 0 {
-		r.planner.Settle(unknown.Last)
-		r.log.Info("no record of earlier runs", "runs", unknown.Count, "first", cron.Time(unknown.First), "last", cron.Time(unknown.Last), "why", m.Cause)
-		r.updateStats(func(s *quorumlock.JobStats) { s.LastUnknown = cron.Time(unknown.Last) })
+	if m.Unknown.Count > 0 {
+		r.planner.Settle(m.Unknown.Last)
+		impl(r.node).ReportUnknown(r.log, r.name, m.Unknown, m.Cause)
 	}
 	if m.Count > 0 {
 		r.planner.Settle(m.Last)
-		r.log.Warn("runs skipped", "runs", m.Count, "first", cron.Time(m.First), "last", cron.Time(m.Last), "err", m.Cause)
-		now := cron.Time(r.now())
-		r.updateStats(func(s *quorumlock.JobStats) {
-			s.Skips += m.Count
-			s.LastSkip = now
-		})
+		impl(r.node).ReportSkipped(r.log, r.name, m.Runs, m.Cause)
 	}
 }
 

@@ -67,10 +67,7 @@ func (r *jobRunner) loop(ctx context.Context) error {
 	}
 }
 
-// now returns the wall clock time, unless most other clocks are known to be behind it.
-func (r *jobRunner) now() int64 {
-	return r.env.Clock.Now().Add(-max(impl(r.node).ClockLead(), 0)).UnixMilli()
-}
+func (r *jobRunner) now() int64 { return impl(r.node).JobClock() }
 
 // plan reads the job's record, which writes no log entry.
 func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
@@ -218,16 +215,23 @@ func (r *jobRunner) retry(ctx context.Context, f func() error) error {
 
 // detach returns a context that outlasts ctx by releaseTimeout, or until the quorum is known to be lost.
 func (r *jobRunner) detach(ctx context.Context) (detached context.Context, stop func()) {
-	detached, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	unregister := context.AfterFunc(ctx, func() {
-		defer cancel()
-		withQuorum, stop := impl(r.node).WithQuorum(detached)
+	return outlast(ctx, func(extended context.Context) {
+		withQuorum, stop := impl(r.node).WithQuorum(extended)
 		defer stop()
 		_ = sleep(withQuorum, releaseTimeout)
 	})
-	return detached, func() {
+}
+
+// outlast returns a context that ends later than ctx. When ctx ends, it calls wait, and the new context ends when wait returns.
+func outlast(ctx context.Context, wait func(extended context.Context)) (extended context.Context, stop func()) {
+	extended, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	unregister := context.AfterFunc(ctx, func() {
+		wait(extended)
+		cancel(context.Cause(ctx))
+	})
+	return extended, func() {
 		unregister()
-		cancel()
+		cancel(nil)
 	}
 }
 

@@ -38,9 +38,9 @@ func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bo
 	now := m.Clock.Now() // other processes may have claimed later runs during the call
 	switch {
 	case errors.Is(err, ErrSkipped) && n.KnowsEarlierCluster(knownCluster, record):
-		n.ReportSkipped(job, ErrSkipped, planned)
+		n.ReportSkipped(n.JobLogger(job), job, cron.RunsAt(planned), ErrSkipped)
 	case errors.Is(err, ErrSkipped):
-		n.ReportUnknown(job, planned)
+		n.ReportUnknown(n.JobLogger(job), job, cron.RunsAt(planned), ErrSkipped)
 	case err == nil && last.Skipped:
 		err = skipError(job, planned)
 	case err == nil && !won && time.UnixMilli(last.Tick).Sub(now) > limits.MaxTickAhead:
@@ -171,14 +171,9 @@ func (n *Node) ClaimsFrom() (from time.Time, applies bool) {
 	return from, !from.IsZero()
 }
 
-// JobRegisters lists the jobs with their marks, and returns cron.Record.MayBeRestored. Only a remote client needs that: a
-// replica reads its own state, and an instance relies on ClaimsFrom.
-func (n *Node) JobRegisters(ctx context.Context, prefix string) (registers []locktype.JobInfo, mayBeRestored bool, err error) {
-	if c, ok := n.Client(); ok {
-		return c.JobRegisters(ctx, prefix)
-	}
-	registers, err = n.reader.Jobs(ctx, prefix)
-	return registers, false, err
+// JobClock returns the wall clock time in Unix milliseconds, unless most other clocks are known to be behind it.
+func (n *Node) JobClock() int64 {
+	return n.manager.Clock.Now().Add(-max(n.ClockLead(), 0)).UnixMilli()
 }
 
 // An unknownJobError matches ErrNotHeld, whose own text speaks of a lock.

@@ -2,10 +2,9 @@ package node
 
 import (
 	"log/slog"
-	"slices"
-	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -17,36 +16,33 @@ func (n *Node) JobLogger(job string) *slog.Logger {
 	return n.ReportLogger().With("job", job)
 }
 
-// ReportSkipped logs and counts runs that no process will make up. A zero time stands for an unknown planned time.
-func (n *Node) ReportSkipped(job string, cause error, planned ...time.Time) {
-	if len(planned) == 0 {
+// ReportSkipped counts runs that no process will make up, and writes them to the job's log.
+func (n *Node) ReportSkipped(log *slog.Logger, job string, runs cron.Runs, cause error) {
+	if runs.Count == 0 {
 		return
 	}
-	n.JobLogger(job).Warn("runs skipped", append(describeRuns(planned), "err", cause)...)
+	if runs.First == 0 { // the planned time is unknown
+		log.Warn("runs skipped", "runs", runs.Count, "err", cause)
+	} else {
+		log.Warn("runs skipped", "runs", runs.Count, "first", cron.Time(runs.First), "last", cron.Time(runs.Last), "err", cause)
+	}
+	now := cron.Time(n.JobClock())
 	n.jobs.Update(job, func(s *locktype.JobStats) {
-		s.Skips += uint64(len(planned))
-		s.LastSkip = n.manager.Clock.Now()
+		s.Skips += runs.Count
+		s.LastSkip = now
 	})
 }
 
 // ReportUnknown reports runs that may have happened, or that nobody may have expected. They raise no alert.
-func (n *Node) ReportUnknown(job string, planned ...time.Time) {
-	if len(planned) == 0 {
+func (n *Node) ReportUnknown(log *slog.Logger, job string, runs cron.Runs, cause error) {
+	if runs.Count == 0 {
 		return
 	}
-	n.JobLogger(job).Info("no record of earlier runs", describeRuns(planned)...)
-	latest := slices.MaxFunc(planned, time.Time.Compare).UTC()
+	latest := cron.Time(runs.Last)
+	log.Info("no record of earlier runs", "runs", runs.Count, "first", cron.Time(runs.First), "last", latest, "why", cause)
 	n.jobs.Update(job, func(s *locktype.JobStats) {
 		if latest.After(s.LastUnknown) {
 			s.LastUnknown = latest
 		}
 	})
-}
-
-func describeRuns(planned []time.Time) []any {
-	attrs := []any{"runs", len(planned)}
-	if first := planned[0]; !first.IsZero() {
-		attrs = append(attrs, "first", first.UTC(), "last", planned[len(planned)-1].UTC())
-	}
-	return attrs
 }

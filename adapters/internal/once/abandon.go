@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 )
 
 // Abandon reports a run that this process has claimed but cannot begin.
@@ -27,7 +28,7 @@ func abandon(n *node.Node, job string, planned time.Time, err error) {
 		n.JobLogger(job).Warn("a claimed run is abandoned, because its scheduler or node is stopping", "err", err)
 		return
 	}
-	n.ReportSkipped(job, err, planned)
+	n.ReportSkipped(n.JobLogger(job), job, cron.RunsAt(planned), err)
 }
 
 func isShutdown(err error) bool {

@@ -35,9 +35,9 @@ type Claims struct {
 
 // openRuns are the runs of which this process does not know yet whether they were lost. Claims.sem guards the fields.
 type openRuns struct {
-	doubts       []doubt
+	unconfirmed  []unconfirmedRun
 	isWatching   bool  // watch is running
-	lastReported int64 // the tick of the last run that was found lost; two doubts may cover the same run
+	lastReported int64 // the tick of the last run that was found lost; two entries may cover the same run
 }
 
 // NewClaims returns the Claims for a job. Each claim is abandoned after timeout.
@@ -78,15 +78,15 @@ func (c *Claims) ClaimAfter(ctx context.Context, planned time.Time, passed Sched
 		return c.send(ctx, planned)
 	}
 
-	own := c.newDoubt(planned)
-	earlier := doubt{planned: planned.Add(-time.Millisecond), passed: passed, cluster: own.cluster}
+	own := c.newUnconfirmedRun(planned)
+	earlier := unconfirmedRun{planned: planned.Add(-time.Millisecond), passed: passed, cluster: own.cluster}
 	hasPassedOver := hasTimeBefore(passed, planned)
 	if hasPassedOver {
 		c.addLocked(earlier)
 	}
 	var record quorumlock.JobInfo
 	hasRecord := false
-	if len(c.doubts) > 0 {
+	if len(c.unconfirmed) > 0 {
 		err := c.awaitQuorum(ctx)
 		if err != nil {
 			own.err = err

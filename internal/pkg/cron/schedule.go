@@ -147,10 +147,26 @@ func (s *Schedule) latest(after, until int64) (found int64) {
 // Runs are consecutive planned times.
 type Runs struct {
 	First, Last int64
-	Count       uint64 // at most maxCount
+	Count       uint64 // a Schedule counts only up to maxCount
 }
 
 const maxCount = 100_000
+
+// RunsAt returns the runs at the given times, which may be in any order. A zero time counts, but sets neither First nor Last.
+func RunsAt(times ...time.Time) Runs {
+	runs := Runs{Count: uint64(len(times))}
+	for _, t := range times {
+		if t.IsZero() {
+			continue
+		}
+		tick := t.UnixMilli()
+		if runs.First == 0 || tick < runs.First {
+			runs.First = tick
+		}
+		runs.Last = max(runs.Last, tick)
+	}
+	return runs
+}
 
 // between returns the planned times in (after, until].
 func (s *Schedule) between(after, until int64) Runs {

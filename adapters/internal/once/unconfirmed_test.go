@@ -63,7 +63,7 @@ func (s *service) heal() {
 	}
 }
 
-// settled returns the job's statistics once c has no doubt left.
+// settled returns the job's statistics once c has no unconfirmed run left.
 func settled(t *testing.T, c *Claims) quorumlock.JobStats {
 	require.Eventually(t, func() bool {
 		c.lock(context.Background())
@@ -119,7 +119,7 @@ func TestRunBehindALaterClaimIsUnknown(t *testing.T) {
 		s.win(2, planned)
 		s.win(2, time.Now())
 		s.heal()
-		require.Equal(t, quorumlock.JobStats{LastUnknown: planned.UTC()}, settled(t, s.claims[1]))
+		require.Equal(t, quorumlock.JobStats{LastUnknown: planned.Truncate(time.Millisecond).UTC()}, settled(t, s.claims[1]))
 		require.False(t, s.defaultLog.Has("runs skipped", "job=job"))
 	})
 }
@@ -179,7 +179,7 @@ func TestFirstDeploymentIsNoSkip(t *testing.T) {
 			_, err := claims.Claim(t.Context(), planned)
 			require.ErrorIs(t, err, quorumlock.ErrNoQuorum)
 			c.Start(c.Nodes[1:]...)
-			require.Equal(t, quorumlock.JobStats{LastUnknown: planned.UTC()}, settled(t, claims), "%T", deployment)
+			require.Equal(t, quorumlock.JobStats{LastUnknown: planned.Truncate(time.Millisecond).UTC()}, settled(t, claims), "%T", deployment)
 		})
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 )
 
 // This file finds out whether a run that this process did not get was lost. A failed claim proves nothing, since another
@@ -18,17 +19,20 @@ import (
 // another claim could take the run from a process that is merely late.
 
 const (
-	maxDoubts = 1000        // bounds the memory in a long outage
-	maxListed = 100_000     // bounds the work for the times that a scheduler has passed over
-	readDelay = time.Second // before the first read of the record, and after a read that failed
+	maxUnconfirmed = 1000        // bounds the memory in a long outage
+	maxListed      = 100_000     // bounds the work for the times that a scheduler has passed over
+	readDelay      = time.Second // before the first read of the record, and after a read that failed
 )
 
-var errUnclaimed = errors.New("no process claimed the run in time")
+var (
+	errUnclaimed    = errors.New("no process claimed the run in time")
+	errInconclusive = errors.New("the job's record does not show whether a process claimed the run")
+)
 
-// A doubt is a planned time, or several, for which this process has no result of a claim.
-type doubt struct {
+// An unconfirmedRun is a planned time, or several, for which this process has no result of a claim.
+type unconfirmedRun struct {
 	planned time.Time
-	passed  Schedule // if not nil, the doubt is about its times up to planned
+	passed  Schedule // if not nil, the value stands for its times up to planned
 
 	err      error     // of this process's claim; nil if it made none
 	claimant uint64    // this process's ID before that claim
@@ -38,18 +42,18 @@ type doubt struct {
 	wasReady bool // the node is known to have been ready at or before the planned time
 }
 
-// after lists the doubt's times that follow a tick.
-func (d doubt) after(tick int64) (times []time.Time) {
+// after lists the planned times that follow a tick.
+func (run unconfirmedRun) after(tick int64) (times []time.Time) {
 	switch {
-	case d.planned.UnixMilli() <= tick:
+	case run.planned.UnixMilli() <= tick:
 		return nil
-	case d.passed == nil:
-		return []time.Time{d.planned}
+	case run.passed == nil:
+		return []time.Time{run.planned}
 	}
-	t := d.passed.Next(time.UnixMilli(tick).Add(time.Millisecond - 1)) // a tick covers its whole millisecond
-	for !t.IsZero() && !t.After(d.planned) && len(times) < maxListed {
+	t := run.passed.Next(time.UnixMilli(tick).Add(time.Millisecond - 1)) // a tick covers its whole millisecond
+	for !t.IsZero() && !t.After(run.planned) && len(times) < maxListed {
 		times = append(times, t)
-		t = d.passed.Next(t)
+		t = run.passed.Next(t)
 	}
 	return times
 }
@@ -60,27 +64,33 @@ func (c *Claims) Expect(ctx context.Context, planned time.Time) {
 		return
 	}
 	defer c.unlock()
-	c.addLocked(c.newDoubt(planned))
+	c.addLocked(c.newUnconfirmedRun(planned))
 }
 
-func (c *Claims) newDoubt(planned time.Time) doubt {
+func (c *Claims) newUnconfirmedRun(planned time.Time) unconfirmedRun {
 	cluster, _ := c.node.ClaimsFrom()
 	m := c.node.SessionManager()
-	return doubt{planned: planned, claimant: m.ID().Replica, began: m.Clock.Now().Truncate(time.Millisecond), cluster: cluster, wasReady: m.IsReady()}
+	return unconfirmedRun{
+		planned:  planned,
+		claimant: m.ID().Replica,
+		began:    m.Clock.Now().Truncate(time.Millisecond),
+		cluster:  cluster,
+		wasReady: m.IsReady(),
+	}
 }
 
-func (c *Claims) addLocked(d doubt) {
-	if len(c.doubts) == maxDoubts {
-		c.doubts = c.doubts[1:]
+func (c *Claims) addLocked(run unconfirmedRun) {
+	if len(c.unconfirmed) == maxUnconfirmed {
+		c.unconfirmed = c.unconfirmed[1:]
 	}
-	c.doubts = append(c.doubts, d)
+	c.unconfirmed = append(c.unconfirmed, run)
 	if !c.isWatching {
 		c.isWatching = c.node.SessionManager().Go(c.watch)
 	}
 }
 
-// watch reads the job's record until no doubt is left or the node stops. The next claim would settle the doubts too, but
-// it may be a month away.
+// watch reads the job's record until no unconfirmed run is left or the node stops. The next claim would settle those runs
+// too, but it may be a month away.
 func (c *Claims) watch() {
 	m := c.node.SessionManager()
 	var overdue int64 // the other processes have had their time to claim the runs up to this tick
@@ -97,12 +107,12 @@ func (c *Claims) watch() {
 			return
 		}
 		c.settleLocked(record, overdue)
-		if len(c.doubts) == 0 {
+		if len(c.unconfirmed) == 0 {
 			c.isWatching = false
 			c.unlock()
 			return
 		}
-		overdue = c.doubts[len(c.doubts)-1].planned.UnixMilli()
+		overdue = c.unconfirmed[len(c.unconfirmed)-1].planned.UnixMilli()
 		pause = c.Lateness
 		c.unlock()
 	}
@@ -132,57 +142,58 @@ func (c *Claims) readRecord(ctx context.Context) (quorumlock.JobInfo, error) {
 	return c.node.LastClaim(ctx, c.job)
 }
 
-// settleLocked reports and drops the doubts that the record answers, and those up to the tick overdue.
+// settleLocked reports and drops the unconfirmed runs that the record answers, and those up to the tick overdue.
 func (c *Claims) settleLocked(record quorumlock.JobInfo, overdue int64) {
 	var lost, unknown []time.Time
 	var cause error
 	clusterStart, _ := c.node.ClaimsFrom()
 	self := c.node.SessionManager().ID().Replica
-	c.doubts = slices.DeleteFunc(c.doubts, func(d doubt) bool {
-		tick := d.planned.UnixMilli()
+	c.unconfirmed = slices.DeleteFunc(c.unconfirmed, func(run unconfirmedRun) bool {
+		tick := run.planned.UnixMilli()
 		if tick > max(record.Tick, overdue) {
 			return false
 		}
-		notRun := d.after(max(record.Tick, c.lastReported))
-		if d.err != nil && tick <= record.Tick {
+		notRun := run.after(max(record.Tick, c.lastReported))
+		if run.err != nil && tick <= record.Tick {
 			isClaimantHidden := tick < record.Tick || record.Restored
-			hasOwnID := record.Replica == d.claimant || record.Replica == self
-			hasCommittedLate := hasOwnID && !record.ClaimedAt.Before(d.began) // a replica keeps its ID through a restart
+			hasOwnID := record.Replica == run.claimant || record.Replica == self
+			hasCommittedLate := hasOwnID && !record.ClaimedAt.Before(run.began) // a replica keeps its ID through a restart
 			if isClaimantHidden {
-				unknown = append(unknown, d.planned)
+				unknown = append(unknown, run.planned)
 			} else if hasCommittedLate {
-				notRun = append(notRun, d.planned)
+				notRun = append(notRun, run.planned)
 			}
 		}
-		mayBeFirstCluster := !c.node.KnowsEarlierCluster(d.cluster, record)
-		mayBeFirstStart := !d.wasReady && record.Tick == 0 // a cluster of fixed replicas does not record its start
+		mayBeFirstCluster := !c.node.KnowsEarlierCluster(run.cluster, record)
+		mayBeFirstStart := !run.wasReady && record.Tick == 0 // a cluster of fixed replicas does not record its start
 		for _, t := range notRun {
 			mayPrecedeCluster := t.Before(clusterStart) || mayBeFirstStart
 			if mayPrecedeCluster && mayBeFirstCluster {
 				unknown = append(unknown, t)
 			} else {
 				lost = append(lost, t)
-				cause = cmp.Or(d.err, cause, errUnclaimed)
+				cause = cmp.Or(run.err, cause, errUnclaimed)
 			}
 			c.lastReported = t.UnixMilli()
 		}
 		return true
 	})
-	c.node.ReportSkipped(c.job, cause, lost...)
-	c.node.ReportUnknown(c.job, unknown...)
+	log := c.node.JobLogger(c.job)
+	c.node.ReportSkipped(log, c.job, cron.RunsAt(lost...), cause)
+	c.node.ReportUnknown(log, c.job, cron.RunsAt(unknown...), errInconclusive)
 }
 
-// noteFailureLocked handles the claim that has failed with d.err.
-func (c *Claims) noteFailureLocked(d doubt) {
-	tickErr, hasWrongClock := errors.AsType[*quorumlock.TickError](d.err)
+// noteFailureLocked handles the claim that has failed with run.err.
+func (c *Claims) noteFailureLocked(run unconfirmedRun) {
+	tickErr, hasWrongClock := errors.AsType[*quorumlock.TickError](run.err)
 	switch {
-	case isShutdown(d.err):
+	case isShutdown(run.err):
 	case hasWrongClock && tickErr.Last.Tick != 0: // a claim in the future blocks the job in every process
-		c.node.ReportSkipped(c.job, d.err, d.planned)
-	case hasWrongClock, errors.Is(d.err, quorumlock.ErrInvalid): // the record cannot tell about such a time or name
-		c.node.JobLogger(c.job).Warn("cannot claim a run", "planned", d.planned.UTC(), "err", d.err)
+		c.node.ReportSkipped(c.node.JobLogger(c.job), c.job, cron.RunsAt(run.planned), run.err)
+	case hasWrongClock, errors.Is(run.err, quorumlock.ErrInvalid): // the record cannot tell about such a time or name
+		c.node.JobLogger(c.job).Warn("cannot claim a run", "planned", run.planned.UTC(), "err", run.err)
 	default:
-		c.node.JobLogger(c.job).Warn("cannot claim a run: it is lost unless another process claims it", "planned", d.planned.UTC(), "err", d.err)
-		c.addLocked(d)
+		c.node.JobLogger(c.job).Warn("cannot claim a run: it is lost unless another process claims it", "planned", run.planned.UTC(), "err", run.err)
+		c.addLocked(run)
 	}
 }
