@@ -82,64 +82,6 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} lost locks because its session was not renewed in time"
           description: Its process was stalled or cut off for longer than the TTL allows, or the cluster had no majority.
-      - alert: QuorumlockJobOverdue
-        # A process may know only an older time, so the latest counts. In a rolling update that is briefly wrong in either
-        # direction, which would reset a `for`. So this asks for two and a half of the last ten minutes.
-        expr: count_over_time((time() - max by (job, name, exported_name) (quorumlock_job_due_timestamp_seconds) > 600)[10m:30s]) >= 5
-        labels:
-          severity: warning
-        annotations:
-          summary: The scheduled job {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} is overdue
-          description: A run was due over ten minutes ago, and none has succeeded since. See `quorumlock jobs` and the log. The alert ends about eight minutes after a success.
-      - alert: QuorumlockJobSkipped
-        # The first line covers a skip that a process has found.
-        #
-        # The second part covers a run that fell due while all processes were down, and took the job's record with them. The
-        # new processes can only call that run unknown. But Prometheus knows until when an old process was there to run it.
-        # Such a process knew of a success, or was ready for a run that was due. That part ends with the next run, or after
-        # three hours.
-        #
-        # The last part is for releases up to 21f55865, which export only the counter. A new process may skip a run before
-        # its first scrape, which increase() misses.
-        expr: |
-          max by (job, name, exported_name) (max_over_time(quorumlock_job_last_skip_timestamp_seconds[1h])) > time() - 3600
-          or
-          max by (job, name, exported_name) (max_over_time(quorumlock_job_last_unknown_timestamp_seconds[1h]))
-            > 15 + max_over_time((
-              time() * group by (job, name, exported_name) (
-                quorumlock_job_last_success_timestamp_seconds
-                  or (quorumlock_job_due_timestamp_seconds <= time() + 15) > quorumlock_job_last_unknown_timestamp_seconds
-                    and on (job, instance) quorumlock_ready == 1
-              )
-            )[3h:15s])
-          or
-          count by (job, name, exported_name) (
-            (
-              increase(quorumlock_job_skips_total[1h]) > 0
-                or (max_over_time(quorumlock_job_skips_total[1h]) > 0 unless max_over_time(quorumlock_job_skips_total[1h] offset 1h))
-            ) unless max_over_time(quorumlock_job_last_skip_timestamp_seconds[1h])
-          )
-        labels:
-          severity: warning
-        annotations:
-          summary: The scheduled job {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} has skipped a run
-          description: It will not be made up. The log has its planned time, in the line `runs skipped` or `no record of earlier runs`.
-      - alert: QuorumlockJobFailed
-        # A frequent job can lose every second run, and never be overdue. The counter is for releases up to 21f55865.
-        expr: |
-          max by (job, name, exported_name) (max_over_time(quorumlock_job_last_failure_timestamp_seconds[1h])) > time() - 3600
-          or
-          count by (job, name, exported_name) (
-            (
-              increase(quorumlock_job_failures_total[1h]) > 0
-                or (max_over_time(quorumlock_job_failures_total[1h]) > 0 unless max_over_time(quorumlock_job_failures_total[1h] offset 1h))
-            ) unless max_over_time(quorumlock_job_last_failure_timestamp_seconds[1h])
-          )
-        labels:
-          severity: info
-        annotations:
-          summary: A run of the scheduled job {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} has failed
-          description: It will not be retried. The line `run failed` has its planned time and the error, and may be in the log of a pod that a deploy has replaced. The alert ends after an hour.
       - alert: QuorumlockSingletonFailing
         # With a long backoff the failures are far apart, but nobody leads between them.
         expr: |
@@ -215,3 +157,69 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} supports a higher feature level than is in force"
           description: Another replica is down or has an older version.
+  # The cost of these rules grows with the number of scheduled jobs. In a group of their own, they delay no critical alert.
+  - name: quorumlock-jobs
+    rules:
+      # When a process was last there to run the job. Such a process knew of a success, or was ready for a run that was due.
+      # QuorumlockJobSkipped needs three hours of this, which is too much to compute at each evaluation. The subquery covers
+      # the time between two evaluations.
+      - record: job_name:quorumlock_job_last_seen_timestamp_seconds:max5m
+        expr: |
+          max_over_time((
+            time() * group by (job, name, exported_name) (
+              quorumlock_job_last_success_timestamp_seconds
+                or (quorumlock_job_due_timestamp_seconds <= time() + 15) > quorumlock_job_last_unknown_timestamp_seconds
+                  and on (job, instance) quorumlock_ready == 1
+            )
+          )[5m:15s])
+      - alert: QuorumlockJobOverdue
+        # A process may know only an older time, so the latest counts. In a rolling update that is briefly wrong in either
+        # direction, which would reset a `for`. So this asks for two and a half of the last ten minutes.
+        expr: count_over_time((time() - max by (job, name, exported_name) (quorumlock_job_due_timestamp_seconds) > 600)[10m:30s]) >= 5
+        labels:
+          severity: warning
+        annotations:
+          summary: The scheduled job {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} is overdue
+          description: A run was due over ten minutes ago, and none has succeeded since. See `quorumlock jobs` and the log. The alert ends about eight minutes after a success.
+      - alert: QuorumlockJobSkipped
+        # The first line covers a skip that a process has found.
+        #
+        # The second part covers a run that fell due while all processes were down, and took the job's record with them. The
+        # new processes can only call that run unknown. But Prometheus knows until when an old process was there to run it.
+        # That part needs the recording rule above. It ends with the next run, or after three hours.
+        #
+        # The last part is for releases up to 21f55865, which export only the counter. A new process may skip a run before
+        # its first scrape, which increase() misses.
+        expr: |
+          max by (job, name, exported_name) (max_over_time(quorumlock_job_last_skip_timestamp_seconds[1h])) > time() - 3600
+          or
+          max by (job, name, exported_name) (max_over_time(quorumlock_job_last_unknown_timestamp_seconds[1h]))
+            > 15 + max_over_time(job_name:quorumlock_job_last_seen_timestamp_seconds:max5m[3h])
+          or
+          count by (job, name, exported_name) (
+            (
+              increase(quorumlock_job_skips_total[1h]) > 0
+                or (max_over_time(quorumlock_job_skips_total[1h]) > 0 unless max_over_time(quorumlock_job_skips_total[1h] offset 1h))
+            ) unless max_over_time(quorumlock_job_last_skip_timestamp_seconds[1h])
+          )
+        labels:
+          severity: warning
+        annotations:
+          summary: The scheduled job {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} has skipped a run
+          description: It will not be made up. The log has its planned time, in the line `runs skipped` or `no record of earlier runs`.
+      - alert: QuorumlockJobFailed
+        # A frequent job can lose every second run, and never be overdue. The counter is for releases up to 21f55865.
+        expr: |
+          max by (job, name, exported_name) (max_over_time(quorumlock_job_last_failure_timestamp_seconds[1h])) > time() - 3600
+          or
+          count by (job, name, exported_name) (
+            (
+              increase(quorumlock_job_failures_total[1h]) > 0
+                or (max_over_time(quorumlock_job_failures_total[1h]) > 0 unless max_over_time(quorumlock_job_failures_total[1h] offset 1h))
+            ) unless max_over_time(quorumlock_job_last_failure_timestamp_seconds[1h])
+          )
+        labels:
+          severity: info
+        annotations:
+          summary: A run of the scheduled job {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} has failed
+          description: It will not be retried. The line `run failed` has its planned time and the error, and may be in the log of a pod that a deploy has replaced. The alert ends after an hour.

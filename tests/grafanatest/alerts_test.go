@@ -8,7 +8,6 @@ import (
 	"time"
 
 	client "github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/rulefmt"
 	"github.com/prometheus/prometheus/promql"
@@ -20,18 +19,10 @@ import (
 	"github.com/quorumlock/quorumlock/metrics"
 )
 
-// rules returns the alert rules, as Prometheus reads them: it also runs their templates.
-func rules(t *testing.T, s *server) []rulefmt.Rule {
-	t.Helper()
-	groups, errs := rulefmt.ParseFile("../../metrics/alerts.yaml", false, model.UTF8Validation, s.parser)
-	require.Empty(t, errs)
-	require.Len(t, groups.Groups, 1)
-	return groups.Groups[0].Rules
-}
-
 // alerts returns which alerts the last scrape gives ground for, in order. How long that has to last is left out.
 func (s *server) alerts(t *testing.T, all []rulefmt.Rule) (names []string) {
 	t.Helper()
+	s.record(t)
 	for _, rule := range all {
 		for _, one := range s.query(t, rule.Expr) {
 			if one.Floats[len(one.Floats)-1].T == s.now.UnixMilli() {

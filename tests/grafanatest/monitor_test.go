@@ -161,6 +161,7 @@ func (s *server) fill(next func(last float64) float64) {
 // fire now, without their common prefix.
 func (s *server) evaluate(t *testing.T) (fired, firing []string) {
 	t.Helper()
+	s.record(t)
 	for _, rule := range rules(t, s) {
 		name := strings.TrimPrefix(rule.Alert, "Quorumlock")
 		for _, one := range s.query(t, rule.Expr) {
