@@ -98,6 +98,24 @@ func TestSuccessorOfASilentHolderWrites(t *testing.T) {
 	})
 }
 
+// The server has sent all rows, so it cannot tell a slow reader from a silent holder.
+func TestReadingBufferedRowsCountsAsSilence(t *testing.T) {
+	onServers(t, func(t *testing.T, d *database) {
+		ctx := testenv.Within(t, 30*time.Second)
+		err := d.fenced(ctx, d.bounded(t, idle), 1, func(tx *sql.Tx) error {
+			rows, err := tx.QueryContext(ctx, "SELECT 1 UNION ALL SELECT 2")
+			must(t, err)
+			defer func() { _ = rows.Close() }()
+			require.True(t, rows.Next())
+			must(t, d.fenced(ctx, d.bounded(t, time.Minute), 2, nil)) // waits until the server ends the reader's transaction
+			require.True(t, rows.Next())
+			return rows.Err()
+		})
+		require.ErrorContains(t, err, "sqlfence: commit: ")
+		require.Equal(t, []entry{{0, 2}}, d.entries(t))
+	})
+}
+
 // Neither a long statement nor a long wait for the row is silence.
 func TestBusyHolderAndItsSuccessorCommit(t *testing.T) {
 	onServers(t, func(t *testing.T, d *database) {
