@@ -3,12 +3,15 @@ package election_test
 import (
 	"bytes"
 	"context"
+	"errors"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
@@ -48,6 +51,40 @@ func TestCronWithSkewedClocks(t *testing.T) {
 		advanceTo(210)
 		require.Equal(t, []int{60, 120, 180}, j.planned())
 		require.Empty(t, j.logged())
+	})
+}
+
+// Permissions that were written for release 21f55865 may lack the register of attempts.
+func TestRetriesOfAClientThatMayNotStoreAttempts(t *testing.T) {
+	withJob(t, func(t *testing.T, x *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
+		caller := &link.Caller{MaxClients: 10, Authorize: func(_ context.Context, _, name string) error {
+			if name == "report#cron-attempt" {
+				return errors.New("unknown name")
+			}
+			return nil
+		}}
+		var serving sync.WaitGroup
+		defer serving.Wait()
+		client, _ := connect(t, func(context.Context) (link.Stream, error) {
+			return simtest.DialRemote(t.Context(), x.Node(4), caller, &serving)
+		}, 0)
+		defer client.Close()
+		j.work = func(ctx context.Context, a attempt) error {
+			switch a.number {
+			case 2: // leaves a stored attempt without an outcome, which the client cannot end
+				return dies(ctx, a)
+			case 5:
+				return nil
+			}
+			return errDown
+		}
+		defer j.start(eachHour, election.AtLeastOnce(), nodes[0])()
+		advanceTo(15)
+		require.Len(t, j.all(), 2)
+		defer j.start(eachHour, election.AtLeastOnce(), client)()
+		advanceTo(200)
+		require.Len(t, j.all(), 5)
+		require.False(t, onlyJob(t, client).Failed)
 	})
 }
 

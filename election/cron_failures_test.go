@@ -2,23 +2,16 @@ package election_test
 
 import (
 	"context"
-	"fmt"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
-	"github.com/quorumlock/quorumlock/locktest"
 )
 
 func TestRetriesBackOffAfterRepeatedDeaths(t *testing.T) {
@@ -134,78 +127,5 @@ func TestFailedLastRunStaysInTheStatsForAnHour(t *testing.T) {
 		require.EqualValues(t, 1, statsOf(nodes[0]).Failures)
 		advanceTo(3700)
 		require.Empty(t, nodes[0].Stats().Jobs)
-	})
-}
-
-func fillJobTable(t *testing.T, n *quorumlock.Node) {
-	const workers = 1024
-	var filling sync.WaitGroup
-	for w := range workers {
-		filling.Go(func() {
-			for i := range quorumlock.MaxJobs / workers {
-				if _, err := n.ClaimTick(t.Context(), fmt.Sprint("tenant/", w, "/", i), 1); err != nil {
-					assert.ErrorIs(t, err, quorumlock.ErrTooManyJobs)
-				}
-			}
-		})
-	}
-	filling.Wait()
-}
-
-// The first attempt of the run at 120 fails.
-func TestJobsOutlastAFullTable(t *testing.T) {
-	testenv.SkipSlow(t)
-	for name, c := range map[string]struct {
-		opts   []election.Option
-		fullAt int
-		want   []int
-	}{
-		"default":              {fullAt: 70, want: []int{60, 120, 180}},
-		"before the first run": {fullAt: 20},
-		"AtLeastOnce":          {opts: []election.Option{election.AtLeastOnce()}, fullAt: 70, want: []int{0, 60, 120, 180}},
-		"MaxAttempts":          {opts: []election.Option{election.AtLeastOnce(), election.MaxAttempts(2)}, fullAt: 70, want: []int{0, 60, 120, 180}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				n := locktest.New(t, locktest.Config{Replicas: 1, Seed: testenv.Seed(t)}).Node(1)
-				var hasFailed atomic.Bool
-				j := &cronJob{t: t, opts: c.opts, work: func(_ context.Context, a attempt) error {
-					if a.planned == 120 && !hasFailed.Swap(true) {
-						return errDown
-					}
-					return nil
-				}}
-				advanceTo(10)
-				defer j.start(eachMinute, nil, n, n)()
-				advanceTo(c.fullAt)
-				fillJobTable(t, n)
-				advanceTo(190)
-				require.Equal(t, c.want, j.planned())
-				require.Contains(t, j.logged(), "cannot record")
-				require.NotZero(t, statsOf(n).LastFailure)
-				require.Less(t, statsOf(n).Failures, uint64(20), "retries must back off")
-
-				err := election.Cron(t.Context(), n, "new", eachMinute, func(context.Context, time.Time, fencing.Token) error { return nil })
-				require.ErrorIs(t, err, quorumlock.ErrTooManyJobs)
-			})
-		})
-	}
-}
-
-func TestUnstoredSuccessesAreNoDeaths(t *testing.T) {
-	testenv.SkipSlow(t)
-	synctest.Test(t, func(t *testing.T) {
-		n := locktest.New(t, locktest.Config{Replicas: 1, Seed: testenv.Seed(t)}).Node(1)
-		j := &cronJob{t: t, opts: []election.Option{election.MaxAttempts(1)}}
-		j.work = func(_ context.Context, a attempt) error {
-			if a.number == 1 {
-				fillJobTable(t, n)
-			}
-			return nil
-		}
-		advanceTo(10)
-		defer j.start(eachMinute, election.AtLeastOnce(), n, n, n, n, n)()
-		advanceTo(310)
-		require.Equal(t, []int{0, 60, 120, 180, 240, 300}, j.planned())
 	})
 }

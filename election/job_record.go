@@ -9,6 +9,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 )
 
+// An unstoredMark is a value that the cluster has refused to store.
+type unstoredMark struct {
+	quorumlock.JobInfo
+	isDenied bool // this process lacks the permission; otherwise the table was full
+}
+
 // raise raises one of the job's marks to at least tick, and reports whether this call has changed the mark.
 func (r *jobRunner) raise(ctx context.Context, mark string, tick int64) (won bool, err error) {
 	err = r.retry(ctx, func() (err error) {
@@ -36,18 +42,26 @@ func (r *jobRunner) record(ctx context.Context, mark string, tick int64) error {
 	if !isRefused(mark, err) {
 		return err
 	}
+	r.keepInMemory(mark, tick, err)
+	return nil
+}
+
+// keepInMemory raises a mark for this process alone, after the cluster has refused it with err.
+func (r *jobRunner) keepInMemory(mark string, tick int64, err error) {
 	known, isKnown := r.unstored[mark]
 	if isKnown && known.Tick >= tick { // the backoff counts from the first write
-		return nil
+		return
 	}
 	if !isKnown {
 		r.log.Error("the cluster cannot record how this job's runs end, so other processes take them for failed", "err", err)
 	}
 	if r.unstored == nil {
-		r.unstored = make(map[string]quorumlock.JobInfo)
+		r.unstored = make(map[string]unstoredMark)
 	}
-	r.unstored[mark] = quorumlock.JobInfo{Name: r.name + mark, Tick: tick, ClaimedAt: cron.Time(r.now())}
-	return nil
+	r.unstored[mark] = unstoredMark{
+		JobInfo:  quorumlock.JobInfo{Name: r.name + mark, Tick: tick, ClaimedAt: cron.Time(r.now())},
+		isDenied: errors.Is(err, quorumlock.ErrDenied),
+	}
 }
 
 // isRefused reports whether the cluster will not store a mark, although the job may run. Permissions that were written
@@ -61,10 +75,10 @@ func (r *jobRunner) withUnstored(registers []quorumlock.JobInfo) []quorumlock.Jo
 	for mark, own := range r.unstored {
 		switch i := slices.IndexFunc(registers, func(stored quorumlock.JobInfo) bool { return stored.Name == own.Name }); {
 		case i < 0:
-			registers = append(registers, own)
-		case registers[i].Tick < own.Tick:
-			registers[i] = own
-		default:
+			registers = append(registers, own.JobInfo)
+		case own.isDenied && registers[i].Tick < own.Tick:
+			registers[i] = own.JobInfo
+		default: // a count of refused retries would hide the attempts that the cluster has granted since
 			delete(r.unstored, mark)
 		}
 	}
@@ -76,20 +90,39 @@ func (r *jobRunner) recordOutcome(ctx context.Context, result outcome) error {
 	case result.Run == 0:
 		return nil
 	case result.succeeded:
-		return r.record(ctx, cron.SucceededMark, result.Run)
+		return r.recordSuccess(ctx, result.Attempt)
 	}
 	return r.recordFailure(ctx, result.Attempt, cron.Failed)
 }
 
+func (r *jobRunner) recordSuccess(ctx context.Context, a cron.Attempt) error {
+	_, err := r.raise(ctx, cron.SucceededMark, a.Run)
+	if !isRefused(cron.SucceededMark, err) {
+		return err
+	}
+	r.keepInMemory(cron.SucceededMark, a.Run, err)
+	// The other processes would take an attempt without any outcome for a death, and pause a healthy job.
+	return r.endAttempt(ctx, a, cron.Failed)
+}
+
 // recordFailure raises FailedMark last, since that mark alone would hide a death in a first attempt.
 func (r *jobRunner) recordFailure(ctx context.Context, a cron.Attempt, state cron.AttemptState) error {
-	if len(r.unstored) > 0 { // the other processes cannot store their outcomes either, so a missing outcome proves no death
-		state = cron.Failed
-	}
-	if r.planner.AtLeastOnce {
-		if err := r.record(ctx, cron.AttemptMark, a.Ended(state).Tick()); err != nil {
-			return err
-		}
+	if err := r.endAttempt(ctx, a, state); err != nil {
+		return err
 	}
 	return r.record(ctx, cron.FailedMark, a.Run)
+}
+
+// endAttempt records in AttemptMark how an attempt has ended. Only AtLeastOnce uses that mark.
+func (r *jobRunner) endAttempt(ctx context.Context, a cron.Attempt, state cron.AttemptState) error {
+	if !r.planner.AtLeastOnce {
+		return nil
+	}
+	_, err := r.raise(ctx, cron.AttemptMark, a.Ended(state).Tick())
+	if !isRefused(cron.AttemptMark, err) {
+		return err
+	}
+	// The attempt's own process could not have stored its outcome either, so a missing outcome proves no death.
+	r.keepInMemory(cron.AttemptMark, a.Ended(cron.Failed).Tick(), err)
+	return nil
 }

@@ -29,11 +29,11 @@ type jobRunner struct {
 	planner cron.Planner
 	drain   time.Duration
 
-	began       time.Duration                 // by the lease clock
-	lastFailure cron.Attempt                  // the last attempt that this process has reported as failed
-	pendingRun  int64                         // the run that was due or in progress at the last read of the record
-	lastRepeat  int64                         // the last run that it has reported as a possible repeat
-	unstored    map[string]quorumlock.JobInfo // by suffix: the marks that the cluster has refused to store
+	began       time.Duration           // by the lease clock
+	lastFailure cron.Attempt            // the last attempt that this process has reported as failed
+	pendingRun  int64                   // the run that was due or in progress at the last read of the record
+	lastRepeat  int64                   // the last run that it has reported as a possible repeat
+	unstored    map[string]unstoredMark // by suffix: the marks that the cluster has refused to store
 }
 
 // loop takes the job's lock whenever something is to do. So it also queues behind another process's run, and learns of its end.

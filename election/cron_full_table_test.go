@@ -1,0 +1,157 @@
+package election_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/locktest"
+)
+
+func fillJobTable(t *testing.T, n *quorumlock.Node) {
+	const workers = 1024
+	var filling sync.WaitGroup
+	for w := range workers {
+		filling.Go(func() {
+			for i := range quorumlock.MaxJobs / workers {
+				if _, err := n.ClaimTick(t.Context(), fmt.Sprint("tenant/", w, "/", i), 1); err != nil {
+					assert.ErrorIs(t, err, quorumlock.ErrTooManyJobs)
+				}
+			}
+		})
+	}
+	filling.Wait()
+}
+
+// The first attempt of the run at 120 fails.
+func TestJobsOutlastAFullTable(t *testing.T) {
+	testenv.SkipSlow(t)
+	for name, c := range map[string]struct {
+		opts   []election.Option
+		fullAt int
+		want   []int
+	}{
+		"default":              {fullAt: 70, want: []int{60, 120, 180}},
+		"before the first run": {fullAt: 20},
+		"AtLeastOnce":          {opts: []election.Option{election.AtLeastOnce()}, fullAt: 70, want: []int{0, 60, 120, 180}},
+		"MaxAttempts":          {opts: []election.Option{election.AtLeastOnce(), election.MaxAttempts(2)}, fullAt: 70, want: []int{0, 60, 120, 180}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := locktest.New(t, locktest.Config{Replicas: 1, Seed: testenv.Seed(t)}).Node(1)
+				var hasFailed atomic.Bool
+				j := &cronJob{t: t, opts: c.opts, work: func(_ context.Context, a attempt) error {
+					if a.planned == 120 && !hasFailed.Swap(true) {
+						return errDown
+					}
+					return nil
+				}}
+				advanceTo(10)
+				defer j.start(eachMinute, nil, n, n)()
+				advanceTo(c.fullAt)
+				fillJobTable(t, n)
+				advanceTo(190)
+				require.Equal(t, c.want, j.planned())
+				require.Contains(t, j.logged(), "cannot record")
+				require.NotZero(t, statsOf(n).LastFailure)
+				require.Less(t, statsOf(n).Failures, uint64(20), "retries must back off")
+
+				err := election.Cron(t.Context(), n, "new", eachMinute, func(context.Context, time.Time, fencing.Token) error { return nil })
+				require.ErrorIs(t, err, quorumlock.ErrTooManyJobs)
+			})
+		})
+	}
+}
+
+func TestUnstoredSuccessesAreNoDeaths(t *testing.T) {
+	testenv.SkipSlow(t)
+	synctest.Test(t, func(t *testing.T) {
+		n := locktest.New(t, locktest.Config{Replicas: 1, Seed: testenv.Seed(t)}).Node(1)
+		j := &cronJob{t: t, opts: []election.Option{election.MaxAttempts(1)}}
+		j.work = func(_ context.Context, a attempt) error {
+			if a.number == 1 {
+				fillJobTable(t, n)
+			}
+			return nil
+		}
+		advanceTo(10)
+		defer j.start(eachMinute, election.AtLeastOnce(), n, n, n, n, n)()
+		advanceTo(310)
+		require.Equal(t, []int{0, 60, 120, 180, 240, 300}, j.planned())
+	})
+}
+
+// The table fills between the job's first failure and its first success. So the cluster can store attempts, and grants
+// retries, but cannot store a success. From second 240 on, each attempt kills its process.
+func TestDeathsCountWhileSuccessesCannotBeStored(t *testing.T) {
+	testenv.SkipSlow(t)
+	for name, makesRoom := range map[string]bool{"the table stays full": false, "an operator makes room": true} {
+		t.Run(name, func(t *testing.T) {
+			withJob(t, func(t *testing.T, x *simtest.Sim, j *cronJob, _ []*quorumlock.Node) {
+				nodes, closeAll := clients(t, x, 5)
+				defer closeAll()
+				var deaths atomic.Int32
+				j.work = func(ctx context.Context, a attempt) error {
+					switch {
+					case a.number == 1:
+						return errDown
+					case a.number == 2:
+						fillJobTable(t, x.Node(1))
+					case a.planned >= 240:
+						deaths.Add(1)
+						return dies(ctx, a)
+					}
+					return nil
+				}
+				defer j.start(election.Every(2*time.Minute), election.AtLeastOnce(), nodes...)()
+				advanceTo(230)
+				require.Contains(t, j.planned(), 120)
+				require.NotContains(t, j.logged(), "processes keep dying", "no process has died yet")
+				if makesRoom {
+					require.NoError(t, x.Node(1).Admin().ForgetJob(t.Context(), "tenant/0/0"))
+				}
+				advanceTo(350)
+				require.EqualValues(t, 2, deaths.Load())
+			})
+		})
+	}
+}
+
+// Each process counts its refused retries in memory. That count must not hide the death of a retry that was stored.
+// Four processes survive the first attempt and take turns, so the table gets room at each of four turns.
+func TestDeathsCountOnceTheTableHasRoom(t *testing.T) {
+	testenv.SkipSlow(t)
+	for turn := range 4 {
+		withJob(t, func(t *testing.T, x *simtest.Sim, j *cronJob, _ []*quorumlock.Node) {
+			nodes, closeAll := clients(t, x, 5)
+			defer closeAll()
+			j.work = func(ctx context.Context, a attempt) error {
+				if a.number == 1 {
+					fillJobTable(t, x.Node(1))
+				}
+				return dies(ctx, a)
+			}
+			defer j.start(eachHour, election.AtLeastOnce(), nodes...)()
+			require.Eventually(t, func() bool { return strings.Count(j.logged(), "run failed") >= 6+turn }, 10*time.Minute, time.Second)
+			require.Len(t, j.all(), 1, "a retry waits until it can be stored")
+			for i := range 3 {
+				require.NoError(t, x.Node(1).Admin().ForgetJob(t.Context(), fmt.Sprint("tenant/", i, "/0")))
+			}
+			simtest.Elapse(200 * time.Second)
+			require.Len(t, j.all(), 3, "turn %d: the first death was not stored, and two more start the backoff", turn)
+		})
+	}
+}
