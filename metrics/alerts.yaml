@@ -159,6 +159,7 @@ groups:
           description: Another replica is down or has an older version.
   # The cost of these rules grows with the number of scheduled jobs. In a group of their own, they delay no critical alert.
   - name: quorumlock-jobs
+    interval: 1m # with more than 5m, the recording rule would miss processes, and JobSkipped would fire for runs that happened
     rules:
       # When a process was last there to run the job. Such a process knew of a success, or was ready for a run that was due.
       # QuorumlockJobSkipped needs three hours of this, which is too much to compute at each evaluation. The subquery covers
@@ -194,7 +195,7 @@ groups:
           max by (job, name, exported_name) (max_over_time(quorumlock_job_last_skip_timestamp_seconds[1h])) > time() - 3600
           or
           max by (job, name, exported_name) (max_over_time(quorumlock_job_last_unknown_timestamp_seconds[1h]))
-            > 15 + max_over_time(job_name:quorumlock_job_last_seen_timestamp_seconds:max5m[3h])
+            > 15 + max by (job, name, exported_name) (max_over_time(job_name:quorumlock_job_last_seen_timestamp_seconds:max5m[3h]))
           or
           count by (job, name, exported_name) (
             (

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/rulefmt"
 	"github.com/stretchr/testify/require"
 )
@@ -89,6 +90,27 @@ func TestSkippedAndFailedAlerts(t *testing.T) {
 		}
 		require.Equal(t, c.want, firing(t, "QuorumlockJobSkipped", "quorumlock_job_last_skip_timestamp_seconds", values), name)
 		require.Equal(t, c.want, firing(t, "QuorumlockJobFailed", "quorumlock_job_last_failure_timestamp_seconds", values), name)
+	}
+}
+
+// A rule operator may add labels of its own, such as the namespace, to the result of a recording rule.
+func TestSkippedAlertIgnoresLabelsOfTheRecordedSeries(t *testing.T) {
+	for name, c := range map[string]struct {
+		lastSeen time.Duration // relative to the unknown run
+		fires    bool
+	}{
+		"the old pods were gone":  {-time.Minute, true},
+		"the old pods were there": {time.Minute, false},
+	} {
+		s := newServer(t)
+		planned := s.start.Add(-10 * time.Minute)
+		s.now = s.now.Add(scrapeInterval)
+		s.sample("quorumlock_job_last_unknown_timestamp_seconds", job, instance(1), float64(planned.Unix()), "name", "nightly")
+		recorded := labels.FromStrings("__name__", "job_name:quorumlock_job_last_seen_timestamp_seconds:max5m",
+			"job", job, "name", "nightly", "namespace", "shop")
+		s.add(recorded, float64(planned.Add(c.lastSeen).Unix()))
+		fired, _ := s.evaluate(t)
+		require.Equal(t, c.fires, slices.Contains(fired, "JobSkipped"), name)
 	}
 }
 
