@@ -187,7 +187,8 @@ groups:
         #
         # The second part covers a run that fell due while all processes were down, and took the job's record with them. The
         # new processes can only call that run unknown. But Prometheus knows until when an old process was there to run it.
-        # That part needs the recording rule above. It ends with the next run, or after three hours.
+        # That part ends with the next run, or after three hours. It takes the recording rule's last value, because an earlier
+        # value can be too high: Prometheus marks a removed target as stale up to two scrapes late.
         #
         # The last part is for releases up to 21f55865, which export only the counter. A new process may skip a run before
         # its first scrape, which increase() misses.
@@ -195,7 +196,7 @@ groups:
           max by (job, name, exported_name) (max_over_time(quorumlock_job_last_skip_timestamp_seconds[1h])) > time() - 3600
           or
           max by (job, name, exported_name) (max_over_time(quorumlock_job_last_unknown_timestamp_seconds[1h]))
-            > 15 + max by (job, name, exported_name) (max_over_time(job_name:quorumlock_job_last_seen_timestamp_seconds:max5m[3h]))
+            > 15 + max by (job, name, exported_name) (last_over_time(job_name:quorumlock_job_last_seen_timestamp_seconds:max5m[3h]))
           or
           count by (job, name, exported_name) (
             (

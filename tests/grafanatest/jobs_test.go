@@ -93,22 +93,26 @@ func TestSkippedAndFailedAlerts(t *testing.T) {
 	}
 }
 
-// A rule operator may add labels of its own, such as the namespace, to the result of a recording rule.
-func TestSkippedAlertIgnoresLabelsOfTheRecordedSeries(t *testing.T) {
+func TestSkippedAlertReadsTheRecordedSeries(t *testing.T) {
 	for name, c := range map[string]struct {
-		lastSeen time.Duration // relative to the unknown run
+		lastSeen []time.Duration // at each evaluation, relative to the unknown run
 		fires    bool
 	}{
-		"the old pods were gone":  {-time.Minute, true},
-		"the old pods were there": {time.Minute, false},
+		"the old pods were gone":  {[]time.Duration{-time.Minute}, true},
+		"the old pods were there": {[]time.Duration{-time.Minute, time.Minute}, false},
+		// Prometheus marks a removed target as stale up to two scrapes late, and backdates the mark.
+		"the old pods only seemed to be there": {[]time.Duration{time.Minute, -time.Minute}, true},
 	} {
 		s := newServer(t)
 		planned := s.start.Add(-10 * time.Minute)
-		s.now = s.now.Add(scrapeInterval)
-		s.sample("quorumlock_job_last_unknown_timestamp_seconds", job, instance(1), float64(planned.Unix()), "name", "nightly")
+		// A rule operator may add labels of its own, such as the namespace.
 		recorded := labels.FromStrings("__name__", "job_name:quorumlock_job_last_seen_timestamp_seconds:max5m",
 			"job", job, "name", "nightly", "namespace", "shop")
-		s.add(recorded, float64(planned.Add(c.lastSeen).Unix()))
+		for _, lastSeen := range c.lastSeen {
+			s.now = s.now.Add(scrapeInterval)
+			s.add(recorded, float64(planned.Add(lastSeen).Unix()))
+		}
+		s.sample("quorumlock_job_last_unknown_timestamp_seconds", job, instance(1), float64(planned.Unix()), "name", "nightly")
 		fired, _ := s.evaluate(t)
 		require.Equal(t, c.fires, slices.Contains(fired, "JobSkipped"), name)
 	}
