@@ -54,21 +54,28 @@ func TestCronWithSkewedClocks(t *testing.T) {
 	})
 }
 
-// Permissions that were written for release 21f55865 may lack the register of attempts.
+// connectWithoutAttempts returns a client whose permissions, written for release 21f55865, lack the register of attempts.
+func connectWithoutAttempts(t *testing.T, x *simtest.Sim) (client *quorumlock.Node, closeClient func()) {
+	caller := &link.Caller{MaxClients: 10, Authorize: func(_ context.Context, _, name string) error {
+		if name == "report#cron-attempt" {
+			return errors.New("unknown name")
+		}
+		return nil
+	}}
+	var serving sync.WaitGroup
+	client, _ = connect(t, func(context.Context) (link.Stream, error) {
+		return simtest.DialRemote(t.Context(), x.Node(4), caller, &serving)
+	}, 0)
+	return client, func() {
+		_ = client.Close()
+		serving.Wait()
+	}
+}
+
 func TestRetriesOfAClientThatMayNotStoreAttempts(t *testing.T) {
 	withJob(t, func(t *testing.T, x *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
-		caller := &link.Caller{MaxClients: 10, Authorize: func(_ context.Context, _, name string) error {
-			if name == "report#cron-attempt" {
-				return errors.New("unknown name")
-			}
-			return nil
-		}}
-		var serving sync.WaitGroup
-		defer serving.Wait()
-		client, _ := connect(t, func(context.Context) (link.Stream, error) {
-			return simtest.DialRemote(t.Context(), x.Node(4), caller, &serving)
-		}, 0)
-		defer client.Close()
+		client, closeClient := connectWithoutAttempts(t, x)
+		defer closeClient()
 		j.work = func(ctx context.Context, a attempt) error {
 			switch a.number {
 			case 2: // leaves a stored attempt without an outcome, which the client cannot end
@@ -85,6 +92,20 @@ func TestRetriesOfAClientThatMayNotStoreAttempts(t *testing.T) {
 		advanceTo(200)
 		require.Len(t, j.all(), 5)
 		require.False(t, onlyJob(t, client).Failed)
+	})
+}
+
+func TestClientThatMayNotStoreAttemptsBacksOffAfterTheDeathsOfOthers(t *testing.T) {
+	withJob(t, func(t *testing.T, x *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
+		client, closeClient := connectWithoutAttempts(t, x)
+		defer closeClient()
+		j.work = dies
+		defer j.start(eachHour, election.AtLeastOnce(), nodes[:2]...)()
+		advanceTo(60)
+		require.Len(t, j.all(), 2)
+		defer j.start(eachHour, election.AtLeastOnce(), client)()
+		advanceTo(200)
+		require.Len(t, j.all(), 2)
 	})
 }
 

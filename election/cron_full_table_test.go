@@ -155,3 +155,48 @@ func TestDeathsCountOnceTheTableHasRoom(t *testing.T) {
 		})
 	}
 }
+
+func TestUnstoredSuccessResetsTheCountOfDeaths(t *testing.T) {
+	testenv.SkipSlow(t)
+	withJob(t, func(t *testing.T, x *simtest.Sim, j *cronJob, _ []*quorumlock.Node) {
+		j.opts = []election.Option{election.MaxAttempts(1)}
+		j.work = func(ctx context.Context, a attempt) error {
+			switch a.number {
+			case 1:
+				return errDown
+			case 2:
+				fillJobTable(t, x.Node(1))
+			case 3, 5, 7:
+				return dies(ctx, a)
+			}
+			return nil
+		}
+		for run := range 8 { // each run has a new process, which has no success in memory
+			client, _ := connect(t, dialer(x), 0)
+			stop := j.start(eachMinute, election.AtLeastOnce(), client)
+			advanceTo(60*run + 30)
+			stop()
+			_ = client.Close()
+		}
+		require.Len(t, j.all(), 8)
+	})
+}
+
+// Other jobs take the room that ForgetJob has made.
+func TestForgottenJobWaitsForRoom(t *testing.T) {
+	testenv.SkipSlow(t)
+	withJob(t, func(t *testing.T, x *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
+		defer j.start(eachMinute, nil, nodes...)()
+		advanceTo(70)
+		require.NoError(t, x.Node(1).Admin().ForgetJob(t.Context(), "report"))
+		fillJobTable(t, x.Node(1))
+		advanceTo(130)
+		require.Contains(t, j.logged(), "until the table of jobs has room")
+		for i := range 3 {
+			require.NoError(t, x.Node(1).Admin().ForgetJob(t.Context(), fmt.Sprint("tenant/", i, "/0")))
+		}
+		advanceTo(190)
+		require.Equal(t, []int{60, 180}, j.planned())
+		require.NotZero(t, totals(nodes...).Skips)
+	})
+}

@@ -102,6 +102,7 @@ func (r *jobRunner) recordSuccess(ctx context.Context, a cron.Attempt) error {
 	}
 	r.keepInMemory(cron.SucceededMark, a.Run, err)
 	// The other processes would take an attempt without any outcome for a death, and pause a healthy job.
+	a.Deaths = 0
 	return r.endAttempt(ctx, a, cron.Failed)
 }
 
@@ -122,7 +123,10 @@ func (r *jobRunner) endAttempt(ctx context.Context, a cron.Attempt, state cron.A
 	if !isRefused(cron.AttemptMark, err) {
 		return err
 	}
-	// The attempt's own process could not have stored its outcome either, so a missing outcome proves no death.
-	r.keepInMemory(cron.AttemptMark, a.Ended(cron.Failed).Tick(), err)
+	if errors.Is(err, quorumlock.ErrTooManyJobs) {
+		// The attempt's own process could not have stored its outcome either, so a missing outcome proves no death.
+		state = cron.Failed
+	}
+	r.keepInMemory(cron.AttemptMark, a.Ended(state).Tick(), err)
 	return nil
 }

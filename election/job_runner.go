@@ -58,6 +58,11 @@ func (r *jobRunner) loop(ctx context.Context) error {
 				}
 			}
 		})
+		if errors.Is(err, quorumlock.ErrTooManyJobs) && r.planner.WasRegistered() {
+			// The job's record was forgotten or lost. An error would end Cron in every process at once.
+			r.log.Error("the job cannot run until the table of jobs has room", "err", err)
+			err = nil
+		}
 		if err != nil || next == 0 {
 			return err
 		}

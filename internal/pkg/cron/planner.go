@@ -119,6 +119,9 @@ func (p *Planner) Registered(r Registration, now int64) {
 	p.watchFrom(now)
 }
 
+// WasRegistered reports whether this process has ever seen the job in a cluster's record.
+func (p *Planner) WasRegistered() bool { return p.watchedSince != 0 }
+
 // IsTooLate reports whether an attempt that begins at the given time misses the deadline of its run.
 func (p *Planner) IsTooLate(run, begin int64) bool {
 	return p.Deadline > 0 && begin-run > p.Deadline.Milliseconds()
