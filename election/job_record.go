@@ -101,8 +101,8 @@ func (r *jobRunner) recordSuccess(ctx context.Context, a cron.Attempt) error {
 		return err
 	}
 	r.keepInMemory(cron.SucceededMark, a.Run, err)
+	a.Deaths = 0 // a stored success would reset the count too
 	// The other processes would take an attempt without any outcome for a death, and pause a healthy job.
-	a.Deaths = 0
 	return r.endAttempt(ctx, a, cron.Failed)
 }
 
