@@ -103,6 +103,17 @@ func TestDeployments(t *testing.T) {
 	}
 }
 
+// With these seeds, one pod runs half as long again as the others before its second crash. It must not get the only vote.
+func TestPodsCrashInTurnInTheirFirstMinute(t *testing.T) {
+	testenv.SkipSlow(t)
+	besideSimulatedLogs(t)
+	for _, seed := range []uint64{5, 15} {
+		p := deploymentOf(seed, 3, staysListed, crashesInTurn)
+		p.Events = []Event{{Kind: crashesInTurn, Seed: seed}}
+		reportViolations(t, playInstances(t, p))
+	}
+}
+
 func simulate(t *testing.T, seeds int, play func(*testing.T, *Plan) *History, newPlan func(seed uint64) *Plan, cases ...string) {
 	if path := os.Getenv(historyVar); path != "" {
 		h, err := loadHistory(path)

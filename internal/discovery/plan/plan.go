@@ -125,7 +125,7 @@ func (s Situation) wantedVoters() InstanceInfos {
 	}
 	proven := len(able.filter(InstanceInfo.isProven))
 	quorum := min((len(able)+1)/2, max(proven, 1))
-	trusted := able.filter(InstanceInfo.isTrusted)
+	trusted := able.trusted()
 	if keptQuorum := (min(len(trusted), s.RecentVoters) + 1) / 2; keptQuorum > quorum {
 		return trusted.best(2*keptQuorum - 1)
 	}

@@ -27,6 +27,7 @@ func TestPlan(t *testing.T) {
 		apart   = InstanceInfo{Address: "apart", Machine: "b", Age: time.Minute}
 	)
 	young := func(m InstanceInfo) InstanceInfo { m.Age = 10 * time.Second; return m }
+	lessYoung := func(m InstanceInfo) InstanceInfo { m.Age = 40 * time.Second; return m }
 	late := func(m InstanceInfo) InstanceInfo { m.Late = true; return m }
 	crashed := func(m InstanceInfo) InstanceInfo { m.Crashes++; return m }
 	on := func(kind StepKind, id uint64) []Step { return []Step{{Kind: kind, ID: id}} }
@@ -56,6 +57,9 @@ func TestPlan(t *testing.T) {
 		{"one voter returns to three", Situation{Members: all{voter, young(ready), young(ready)}, RecentVoters: 3}, on(StepPromote, 2)},
 		{"which gives newcomers only two votes", Situation{Members: all{voter, young(voter), young(voter), young(ready), young(ready)}, RecentVoters: 3}, nil},
 		{"and none once they crash", Situation{Members: all{voter, young(voter), crashed(young(voter))}, RecentVoters: 3}, on(StepRetire, 3)},
+		{"even beside a proven voter that has crashed", Situation{Members: all{crashed(voter), crashed(young(voter)), crashed(young(voter))}, RecentVoters: 3}, on(StepRetire, 2)},
+		{"or a voter in its first minute", Situation{Members: all{lessYoung(voter), crashed(young(voter)), crashed(young(voter))}, RecentVoters: 3}, on(StepRetire, 2)},
+		{"unless that voter crashes too", Situation{Members: all{crashed(lessYoung(voter)), crashed(young(voter)), crashed(young(voter))}, RecentVoters: 3}, nil},
 		{"the only vote leaves a process that has crashed", Situation{Members: all{crashed(voter), ready}}, on(StepPromote, 2)},
 		{"or has crashed more often", Situation{Members: all{crashed(crashed(voter)), crashed(ready)}}, on(StepPromote, 2)},
 		{"but not as often", Situation{Members: all{crashed(voter), crashed(ready)}}, nil},

@@ -36,9 +36,6 @@ func (m InstanceInfo) isVoter() bool    { return m.Voting }
 func (m InstanceInfo) isProven() bool   { return !m.newcomer }
 func (m InstanceInfo) isNewcomer() bool { return m.newcomer }
 
-// isTrusted is false for a newcomer that has already crashed, since it probably runs a bad version.
-func (m InstanceInfo) isTrusted() bool { return m.isProven() || m.Crashes == 0 }
-
 // InstanceInfos is a list of members or candidates.
 type InstanceInfos []InstanceInfo
 
@@ -56,6 +53,16 @@ func (all InstanceInfos) ids() (ids []uint64) {
 		ids = append(ids, m.ID)
 	}
 	return ids
+}
+
+// trusted leaves out the newcomers that have already crashed, since they probably run a bad version. But if every
+// instance crashes within its first minute, the oldest is no better than the others, and must not get the only vote.
+func (all InstanceInfos) trusted() InstanceInfos {
+	hasHealthyInstance := all.Has(func(m InstanceInfo) bool { return m.Crashes == 0 || m.Age >= timing.ProvenAge })
+	if !hasHealthyInstance {
+		return all
+	}
+	return all.filter(func(m InstanceInfo) bool { return m.isProven() || m.Crashes == 0 })
 }
 
 // markNewcomers marks the instances that are not proven beside one of the given age. The ratio makes equals of instances
