@@ -103,7 +103,7 @@ func TestDeployments(t *testing.T) {
 	}
 }
 
-// With these seeds, one pod runs half as long again as the others before its second crash. It must not get the only vote.
+// With these seeds, one pod runs 1.5 times as long as the others before its second crash. It must not get the only vote.
 func TestPodsCrashInTurnInTheirFirstMinute(t *testing.T) {
 	testenv.SkipSlow(t)
 	besideSimulatedLogs(t)
