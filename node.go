@@ -43,6 +43,7 @@ func Open(opts Options) (*Node, error) {
 		return nil, err
 	}
 	opts.warnOfUnexpandedCluster()
+	opts.warnOfPlaintext()
 	if opts.Discover != nil {
 		n, err := node.OpenInstance(opts.nodeConfig(), opts.Discover, opts.replicaConfig(), opts.overrides.OpenEngine)
 		return (*Node)(n), err

@@ -157,10 +157,30 @@ type Options struct {
 	// for 30 s. See https://github.com/quorumlock/quorumlock/blob/main/docs/DISCOVERY.md#restarts.
 	StaysListed bool
 
-	// TLS enables mutual TLS on every connection between replicas. Set it on all replicas or on none: a replica with
-	// TLS and one without reject each other. Default: none. Without TLS, the port must be on a network that only the
-	// replicas can reach.
+	// Secrets authenticates and encrypts all connections on the peer port. Give every process the same secret, and make
+	// it with "openssl rand -base64 32". Default: none. Without Secrets or TLS, anyone who reaches the peer port can take
+	// any lock.
+	//
+	// Two processes connect if they have a secret in common. So to change the secret, add the new one in one rolling
+	// update, and remove the old one in the next. To give a secret to a running cluster, see AllowPlaintext.
+	//
+	// A secret needs at least 32 characters. An empty element is an error, so a missing variable cannot turn
+	// authentication off. An element may be the contents of a variable or a file: white space, quotes and byte order
+	// marks around it are ignored, and commas or line breaks separate several secrets. See
+	// https://github.com/quorumlock/quorumlock/blob/main/docs/SECURITY.md.
+	Secrets []string
+
+	// TLS authenticates and encrypts the peer port with certificates, as an alternative to Secrets. A process that has
+	// both options accepts a peer that has either, so that a cluster can switch between them. Default: none.
 	TLS *TLSFiles
+
+	// AllowPlaintext lets a process with Secrets or TLS also connect with peers that have neither. It is only for
+	// turning authentication on or off without an outage, which takes two rolling updates. To turn it on, first set
+	// Secrets or TLS together with AllowPlaintext, and then remove AllowPlaintext. To turn it off, first set
+	// AllowPlaintext, and then remove all these options.
+	//
+	// While AllowPlaintext is set, anyone who reaches the peer port can take any lock, and Status has a warning.
+	AllowPlaintext bool
 
 	// Cluster is the name of the cluster. Replicas with different cluster names reject each other. Default:
 	// "quorumlock".
@@ -275,7 +295,7 @@ type Options struct {
 	// MaxVoters voters. Initial members cannot set it.
 	NonVoting bool
 
-	certificates *peer.Certificates // loaded from TLS by complete; nil without TLS
+	auth peer.Auth // set by complete from Secrets, TLS and AllowPlaintext
 
 	scheduling *proc.SchedulingMeter // measures how long goroutines wait for a processor; set by fillDefaults
 	overrides  node.Overrides        // dependencies and settings that tests and Dev replace
@@ -292,7 +312,7 @@ func (o Options) complete() (Options, error) {
 }
 
 // validate calls errorf for each invalid option. It also sets the fields that come from files: the stored replica ID if
-// Peers is set, and the TLS certificates.
+// Peers is set, and the credentials.
 func (o *Options) validate(errorf func(string, ...any)) {
 	if o.Discover != nil {
 		o.checkDiscover(errorf)
@@ -313,9 +333,7 @@ func (o *Options) validate(errorf func(string, ...any)) {
 	}
 	check.CommonOptions(errorf, o.Owner, o.SessionTTL, o.ElectionTimeout)
 	quota.Check(errorf, o.Quotas)
-	if err := o.loadTLS(); err != nil {
-		errorf("%w", err)
-	}
+	o.loadAuth(errorf)
 }
 
 // warnOfUnexpandedCluster logs a name such as app.$(NAMESPACE). It is no error, since a cluster may already run under it.
@@ -415,26 +433,6 @@ func (o *Options) checkContacts(errorf func(string, ...any)) {
 	}
 }
 
-// loadTLS loads the files named by o.TLS and checks them against this replica's identity, so that Open fails early on a
-// certificate that the other replicas would reject.
-func (o *Options) loadTLS() (err error) {
-	if o.TLS == nil {
-		return nil
-	}
-	files := *o.TLS
-	o.TLS = &files // the caller may modify the original
-	if o.Discover != nil {
-		o.certificates, err = peer.LoadSharedCertificates(peer.TLSFiles(files))
-		return err
-	}
-	identity := peer.Identity{Cluster: o.Cluster, Replica: o.ReplicaID, Address: o.Address}
-	if o.Join && len(o.Peers) == 0 {
-		identity.Address = "" // a joining replica's address is not in any replica's Members
-	}
-	o.certificates, err = peer.LoadCertificates(peer.TLSFiles(files), identity)
-	return err
-}
-
 // fillDependencies supplies the production value of each dependency that is not overridden.
 func (o *Options) fillDependencies() {
 	overrides := &o.overrides
@@ -495,7 +493,7 @@ func (o *Options) replicaConfig() replica.Config {
 		SnapshotEntries: o.overrides.SnapshotEntries,
 		SchedulingSlack: o.scheduling.Slack, // extends timeouts while goroutines wait long for a CPU
 		IsPaced:         wire.IsBundleOfMany,
-		Certificates:    o.certificates,
+		Auth:            o.auth,
 		Restore:         o.Restore,
 		Platform:        o.overrides.Platform,
 	}

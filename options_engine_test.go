@@ -19,7 +19,7 @@ func TestConfigIsComplete(t *testing.T) {
 	o := Options{
 		ReplicaID: 3, Address: "a", Listen: "b", Members: map[uint64]string{3: "a"}, Join: true, Contacts: map[uint64]string{4: "c"},
 		Zone: "d", NonVoting: true, StaysListed: true, Restore: "e", Dir: "f", Host: "g", Cluster: "h", Groups: 5, ElectionTimeout: time.Second,
-		Logger: slog.New(slog.DiscardHandler), OnFatal: func(error) {}, certificates: new(peer.Certificates),
+		Logger: slog.New(slog.DiscardHandler), OnFatal: func(error) {}, auth: peer.Auth{AllowPlaintext: true},
 		Peers: []string{"a"}, overrides: node.Overrides{MaxLevel: 6, SnapshotEntries: 7, Platform: replica.Platform{SegmentSize: 8}},
 	}
 	cfg, options := reflect.ValueOf(o.replicaConfig()), reflect.ValueOf(o)

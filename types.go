@@ -134,7 +134,8 @@ const (
 //   - ClusterID identifies the cluster, Voters has the voters' addresses, and Groups describes each Raft group.
 //   - Unreachable lists recent connection failures, and MemberChanges lists recent membership changes.
 //   - Level is the cluster's feature level, and MaxLevel is the highest level that this version supports.
-//   - The TLS certificate is valid from CertificateStart until Certificate.
+//   - PeerAuthentication says what a peer must have to connect, such as "secret" or "none".
+//   - Certificate is the earliest expiry in the TLS certificate's chain. That period began at CertificateStart.
 //   - SchedulingDelay is how long a goroutine of this process waits for a processor.
 //
 // [locktype.Status] has the declaration.

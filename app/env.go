@@ -20,8 +20,15 @@ import (
 //
 // In Kubernetes, also set QUORUMLOCK_STAYS_LISTED=true for Options.StaysListed. It is read only with QUORUMLOCK_DISCOVER.
 //
-// Replicas with stable addresses and disks use the following instead. All have the same values, except for their own
-// address. Apart from QUORUMLOCK_PEERS, these are optional with QUORUMLOCK_DISCOVER:
+// In production, authenticate the peers with one of the first two variables. Neither may be empty if it is set:
+//
+//	QUORUMLOCK_SECRET           Options.Secrets: one secret, or during a rotation two, separated by a comma
+//	QUORUMLOCK_SECRET_FILE      the path of a file with the same contents, which is read once
+//	QUORUMLOCK_ALLOW_PLAINTEXT  true while authentication is being turned on or off: Options.AllowPlaintext
+//
+// Replicas with stable addresses and disks use the following instead of QUORUMLOCK_DISCOVER.
+// All have the same values, except for their own address. Apart from QUORUMLOCK_PEERS, these are optional with
+// QUORUMLOCK_DISCOVER:
 //
 //	QUORUMLOCK_PEERS     Options.Peers, the addresses of all five replicas: app-1:7000,app-2:7000,app-3:7000,...
 //	QUORUMLOCK_ADDRESS   this replica's entry in that list, which the others dial: app-2:7000
@@ -62,6 +69,9 @@ func FromEnv(getenv func(string) string) (quorumlock.Options, error) {
 	if err == nil {
 		o.TLS, err = env.tlsFiles()
 	}
+	if err == nil {
+		err = env.setSecrets(&o)
+	}
 	if err != nil {
 		return quorumlock.Options{}, fmt.Errorf("%w: %w", quorumlock.ErrOptions, err)
 	}
@@ -89,7 +99,7 @@ func (env environment) boundName(name string) string {
 	return env.literal(name)
 }
 
-// options returns all options except TLS.
+// options returns all options except those for authentication.
 func (env environment) options() (o quorumlock.Options, err error) {
 	address := typed.Address(env.literal("ADDRESS")) // like value, but also drops a stray comma
 	discover := typed.Address(env.literal("DISCOVER"))

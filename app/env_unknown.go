@@ -12,8 +12,8 @@ import (
 
 // knownVariables lists the variables that FromEnv reads, without the prefix.
 var knownVariables = []string{
-	"ADDRESS", "CLUSTER", "DEV", "DIR", "DISCOVER", "HOST", "JOIN", "LISTEN", "MEMBERS", "OWNER", "PEERS", "RESTORE", "STAYS_LISTED",
-	"TLS_CA", "TLS_CERT", "TLS_KEY", "ZONE",
+	"ADDRESS", "ALLOW_PLAINTEXT", "CLUSTER", "DEV", "DIR", "DISCOVER", "HOST", "JOIN", "LISTEN", "MEMBERS", "OWNER", "PEERS", "RESTORE",
+	"SECRET", "SECRET_FILE", "STAYS_LISTED", "TLS_CA", "TLS_CERT", "TLS_KEY", "ZONE",
 }
 
 // readByOthers matches the QUORUMLOCK_ variables that other programs of this project read.

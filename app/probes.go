@@ -32,6 +32,8 @@ func Live(node *quorumlock.Node, checks ...func() error) http.Handler {
 // and has removed its former ID. With Options.Discover, it responds with 503 until the instance votes, has caught up as
 // a non-voter whose vote is not needed, or five others host a replica.
 //
+// With Options.AllowPlaintext, a new process also responds with 503 while it cannot authenticate to one of its peers.
+//
 // With Options.Discover there is one exception, since a new cluster may wait for addresses that only the update can
 // remove. If listed addresses have been silent for 35 s, with no sign of a quorum or of a wrong configuration, it
 // responds with 200 and says so in the body. That does not apply with Options.Join, or once it has found the node ready.
@@ -44,6 +46,9 @@ func Ready(node *quorumlock.Node) http.Handler {
 		err := checkReady(&s, report.Message().String())
 		if reason := (*internalnode.Node)(node).ProbeRollout(err == nil); reason != "" {
 			return "ok: " + reason, nil
+		}
+		if err == nil {
+			err = (*internalnode.Node)(node).CheckCredentials(&s)
 		}
 		return "ok", err
 	})

@@ -35,9 +35,15 @@ type Status struct {
 	// It also reports a misconfiguration: a replica ID that two processes use at once. That ID is listed until a
 	// committed log entry records which of the two data directories owns it.
 	Unreachable map[uint64]error
-	// Certificate is the expiry time of this replica's TLS certificate; zero without TLS.
+	// PeerAuthentication says what a peer must have to connect to this process: "secret" (Options.Secrets), "certificate"
+	// (Options.TLS), or "secret or certificate". It is "none" without these options, and "optional" with
+	// Options.AllowPlaintext. In those two cases, anyone who reaches the peer port can take any lock. It is empty on a
+	// remote client, which has no peer port.
+	PeerAuthentication string
+	// Certificate is when this replica's TLS certificate expires, or an authority that it depends on if that is earlier.
+	// It is zero without Options.TLS.
 	Certificate time.Time
-	// CertificateStart is the time from which that certificate is valid; zero without TLS.
+	// CertificateStart is the time from which the certificate that expires first is valid; zero without Options.TLS.
 	CertificateStart time.Time
 	// Client reports that this process has no replica: see package remote. On a client, the fields that only a replica
 	// knows are zero, notably Voters and everything in Groups except the leader and its term.

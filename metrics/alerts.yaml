@@ -147,7 +147,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The TLS certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}
+          summary: The TLS certificate of {{ $labels.instance }}, or its authority, ends in {{ $value | humanizeDuration }}
           description: Its renewal is overdue. No replica connects to one whose certificate has ended. Replace the files, and no restart is needed.
       - alert: QuorumlockUpgradeUnfinished
         expr: quorumlock_level < quorumlock_max_level

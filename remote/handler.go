@@ -39,7 +39,7 @@ type HandlerOptions struct {
 type Access struct {
 	// Client is the NAME in the URI quorumlock://CLUSTER/client/NAME of the client's certificate. It is empty if the
 	// server has not verified a certificate, or if the certificate has no such URI. See
-	// https://github.com/quorumlock/quorumlock/blob/main/docs/OPERATIONS.md#tls.
+	// https://github.com/quorumlock/quorumlock/blob/main/docs/SECURITY.md#remote-clients.
 	Client string
 	Verb   Verb   // what the client wants to do
 	Name   string // the lock name, the prefix to list, or the job name

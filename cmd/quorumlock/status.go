@@ -121,6 +121,9 @@ func formatStatus(all []replicaStatus) string {
 	if len(best.Slots) > 0 {
 		text += "\n" + formatSlots(best.Slots)
 	}
+	if lines := formatPeerAuthentication(all); lines != "" {
+		text += "\n" + lines
+	}
 	return text
 }
 

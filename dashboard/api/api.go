@@ -45,6 +45,10 @@ type Cluster struct {
 	// learned it.
 	ClusterID string `json:"clusterId,omitempty"`
 
+	// What a peer must have to connect to this process: "secret", "certificate", "secret or certificate", "optional" or
+	// "none". The last two let anyone connect. Absent on a remote client.
+	PeerAuthentication string `json:"peerAuthentication,omitempty"`
+
 	// Deprecated: Use Groups[0].Leader.
 	Leader uint64 `json:"leader"`
 	// Deprecated: Use Groups[0].Term.

@@ -52,7 +52,7 @@ func (in *Instance) serveAt(listener net.Listener) {
 	engine := in.cfg.Engine
 	t := peer.New(peer.Config{
 		Self:     peer.Identity{Cluster: in.Cluster, ElectionTimeout: in.ElectionTimeout},
-		Listener: listener, Network: engine.Network(), TLS: engine.Certificates, InstanceStream: in.serve,
+		Listener: listener, Network: engine.Network(), Auth: engine.Auth, InstanceStream: in.serve,
 		Logger: in.Log, CPUStarvationSlack: in.Scheduling.Slack, Schedule: &in.schedule,
 	})
 	in.closeTransport()

@@ -35,6 +35,7 @@ func (in *Instance) targetsLocked() (targets []string) {
 	if !hasLeader || !s.IsEstablished() { // an unlisted instance that still answers shows that the list is incomplete
 		targets = append(s.Sightings.Addresses(), in.delistedLocked()...)
 	}
+	targets = append(targets, in.authTargetsLocked()...)
 	switch {
 	case s.Pause.ResumedAt != 0:
 		return slices.Concat(targets, s.Sightings.Addresses(), listed)

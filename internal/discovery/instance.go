@@ -141,7 +141,7 @@ func New(cfg Config) (*Instance, error) {
 
 // Start starts the background goroutines.
 func (in *Instance) Start() {
-	in.Log.Info("starting", "cluster", in.Cluster)
+	in.Log.Info("starting", "cluster", in.Cluster, "peer_authentication", in.cfg.Engine.Auth.Mode())
 	in.LogStop()
 	in.Goroutines.Go(in.listLoop)
 	in.Goroutines.Go(in.ownIPLoop)

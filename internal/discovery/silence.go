@@ -67,6 +67,9 @@ func stepForError(err error) string {
 	if rejection, ok := errors.AsType[*peer.Rejection](err); ok && rejection.Code == peer.CodeWrongCluster {
 		return "Give all instances the same Options.Cluster, or undo the update that has changed it"
 	}
+	if m := peer.MismatchOf(err); m != 0 {
+		return health.AdviceFor(m)
+	}
 	return "If this lasts, compare the options, certificates and discovery lists of the instances"
 }
 

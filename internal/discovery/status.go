@@ -32,9 +32,6 @@ func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) hea
 	var groups []locktype.GroupStatus
 	s.Voters = in.state.Cluster().Voters()
 	s.Unreachable = make(map[uint64]error)
-	if c := in.cfg.Engine.Certificates; c != nil {
-		s.CertificateStart, s.Certificate = c.Validity()
-	}
 	hostsVoter := own.Err == nil && own.Voters[own.ReplicaID] != ""
 	hostsReplica := hostsVoter || (own.Err == nil && caughtUp) // a replica that is still joining would report an empty state
 	// Only a voter's health counts. An instance locks through the voters, whatever the state of its non-voting replica.
@@ -68,11 +65,12 @@ func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) hea
 		g.Queued = in.state.Observed.Queued[i]
 		s.Groups[i] = g
 	}
-	for _, warning := range []string{in.listWarningLocked(), in.rivalWarningLocked(), in.clocks.warning(in.state.Address()), in.tlsWarningLocked()} {
+	for _, warning := range []string{in.listWarningLocked(), in.rivalWarningLocked(), in.clocks.warning(in.state.Address()), in.authWarningLocked()} {
 		if warning != "" {
 			s.Warnings = append(s.Warnings, warning)
 		}
 	}
+	health.AddAuthStatus(s, in.cfg.Engine.Auth)
 	if in.isAloneLocked() {
 		s.Warnings = append(s.Warnings, aloneWarning)
 	}
@@ -158,32 +156,6 @@ func (in *Instance) listWarningLocked() string {
 	return ""
 }
 
-// tlsWarningLocked names a listed instance that uses TLS while this one does not, or the reverse, or returns "".
-func (in *Instance) tlsWarningLocked() string {
-	t := in.transport.Load()
-	suspicion := ""
-	for _, address := range in.state.List.Addresses {
-		if t == nil || address == in.state.Address() || in.reportFromLocked(address) != nil {
-			continue
-		}
-		err := in.exchangeErrorLocked(address)
-		// The proxy of a dead instance closes the connection too, but does not respond to the plaintext of noteDialError.
-		// Only an instance that tracks a rollout sends that plaintext. With Join, a guess would hide the step that ends an outage.
-		mayGuess := !in.rollout.needsOutcome(address) && !in.cfg.Engine.Join
-		mayBeInstance := mayGuess || in.rollout.outcomes[address] == outcomeMismatch
-		mayLackTLS := peer.MayLackTLS(err) && mayBeInstance
-		switch differs := peer.IsTLSMismatch(err) || t.RefusedForTLS(address); {
-		case differs && in.cfg.Engine.Certificates != nil:
-			return health.Advise("Options.TLS is set here, but not at "+in.nameOf(address), health.TLSAdvice)
-		case differs:
-			return health.Advise("Options.TLS is set at "+in.nameOf(address)+", but not here", health.TLSAdvice)
-		case mayLackTLS && suspicion == "" && !in.state.IsEstablished():
-			suspicion = health.Advise("Options.TLS is set here, and "+in.nameOf(address)+" closes the connection, as an instance without TLS may", health.TLSAdvice)
-		}
-	}
-	return suspicion
-}
-
 const aloneWarning = "cluster of one: the discovery list has only this instance, so any others do not share its locks. " +
 	"If there are others, give Discover a DNS name that has a record for each instance"
 
@@ -235,7 +207,7 @@ func (in *Instance) foundingObstacleLocked() (health.Cause, string) {
 			return health.BadList, health.Advise("a cluster is running at "+in.nameOf(address)+", whose discovery list lacks this instance", health.ListAdvice)
 		}
 	}
-	if warning := in.tlsWarningLocked(); warning != "" && !in.state.IsEstablished() { // it does not explain a lost quorum
+	if warning := in.authWarningLocked(); warning != "" && !in.state.IsEstablished() { // it does not explain a lost quorum
 		return health.Mismatch, warning
 	}
 	if in.cfg.Engine.Join {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
@@ -29,6 +30,8 @@ type Node struct {
 	tracer   Tracer // may be nil
 	role     Role
 	warnings *addedWarnings
+
+	credentialsChecked *atomic.Bool // CheckCredentials has passed
 
 	forwarder *forward.ServiceForwarder // set for an instance
 
@@ -56,7 +59,8 @@ type Role interface {
 
 func newNode(m *session.Manager, fastTier *fast.Tier, reader protocol.Reader, tracer Tracer, r Role) *Node {
 	n := &Node{manager: m, fastTier: fastTier, reader: reader, tracer: tracer, role: r, warnings: new(addedWarnings),
-		jobs: new(NamedStats[locktype.JobStats]), elections: new(NamedStats[locktype.ElectionStats])}
+		credentialsChecked: new(atomic.Bool),
+		jobs:               new(NamedStats[locktype.JobStats]), elections: new(NamedStats[locktype.ElectionStats])}
 	if in, ok := r.(*Instance); ok {
 		n.forwarder = discovery.Forwarding(in.discovery).NewServiceForwarder()
 	}

@@ -27,7 +27,7 @@ type Parts struct {
 func (n *Node) Parts() Parts {
 	p := Parts{Manager: n.manager, FastTier: n.fastTier}
 	if r, err := n.Replica(); err == nil {
-		p.Local, p.Server, p.SlotOwner, p.Roster, p.Dir, p.Certificates = r.local, r.Server, r.fast, r.Roster, r.dir, r.certificates
+		p.Local, p.Server, p.SlotOwner, p.Roster, p.Dir, p.Certificates = r.local, r.Server, r.fast, r.Roster, r.dir, r.auth.Certificates
 	}
 	return p
 }

@@ -36,13 +36,13 @@ type Replica struct {
 	Monitor *members.Monitor  // assesses the cluster's health
 	fast    *fast.ReplicaTier // serves this replica's slots (shards) of the fast tier
 
-	dir          string
-	certificates *peer.Certificates // nil without TLS
-	deployment   raft.Deployment
-	grace        time.Duration // how long a new cluster waits for an earlier cluster's leases to expire
-	open         Opener
-	listener     listenerCloser      // lets Shutdown close the network listener
-	restore      *backup.Restoration // nil without a backup
+	dir        string
+	auth       peer.Auth
+	deployment raft.Deployment
+	grace      time.Duration // how long a new cluster waits for an earlier cluster's leases to expire
+	open       Opener
+	listener   listenerCloser      // lets Shutdown close the network listener
+	restore    *backup.Restoration // nil without a backup
 }
 
 // An Opener starts the Raft engine for the state machines of the groups. It is replica.Open, or a simulation in tests.
@@ -72,7 +72,7 @@ func startReplica(c Config, engineCfg replica.Config, open Opener, restore *back
 	reader := r.fast // it answers queries about the locks of both tiers
 	n := newNode(r.local.Manager, r.fast.Tier, reader, c.Tracer, r)
 	if !r.isHosted() {
-		r.local.Log.Info("starting", "cluster", r.local.Cluster, "address", engineCfg.Address)
+		r.local.Log.Info("starting", "cluster", r.local.Cluster, "address", engineCfg.Address, "peer_authentication", r.auth.Mode())
 		r.local.LogStop()
 	}
 	start := r.openWithID
@@ -190,13 +190,13 @@ const certificateWarning = "the TLS certificate names a replica id, but a replic
 // certificateBlocksHealing reports whether the TLS certificate names a replica ID, which changes when the replica
 // heals.
 func (r *Replica) certificateBlocksHealing() bool {
-	return r.deployment == raft.WithPeers && r.certificates != nil && r.certificates.NamesReplica()
+	return r.deployment == raft.WithPeers && r.auth.Certificates != nil && r.auth.Certificates.NamesReplica()
 }
 
 // newReplica wires the components together without starting them.
 func newReplica(c Config, engineCfg *replica.Config) *Replica {
 	e := proc.New(c.Process)
-	r := &Replica{dir: engineCfg.Dir, certificates: engineCfg.Certificates, deployment: engineCfg.Deployment, grace: c.Grace}
+	r := &Replica{dir: engineCfg.Dir, auth: engineCfg.Auth, deployment: engineCfg.Deployment, grace: c.Grace}
 	r.local = local.NewReplica(e, session.Config{
 		Groups: engineCfg.Groups, Quotas: quota.New(e.Now, c.Quotas), OnJeopardy: c.OnJeopardy,
 		OnReady: func(self sessions.ID) {
@@ -272,8 +272,11 @@ func (r *Replica) addStatus(s *locktype.Status) health.Report {
 	r.Roster.AddStatus(s)
 	s.Groups, s.Warnings = r.local.GroupStatus(), append(s.Warnings, r.local.JobWarnings()...)
 	s.ClusterID = protocol.FormatID(r.local.ClusterIdentity().ID)
-	if r.certificates != nil {
-		s.CertificateStart, s.Certificate = r.certificates.Validity()
+	if !r.isHosted() { // an instance reports these itself
+		health.AddAuthStatus(s, r.auth)
+		if warning := mismatchWarning(s.Unreachable); warning != "" {
+			s.Warnings = append(s.Warnings, warning)
+		}
 	}
 	if r.certificateBlocksHealing() {
 		s.Warnings = append(s.Warnings, certificateWarning)

@@ -1,10 +1,64 @@
 package node
 
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
 // ProbeRollout takes in whether the probe of a rolling update has found the node ready. It says why the probe should
 // pass although the node is not, or returns "".
 func (n *Node) ProbeRollout(isReady bool) string {
 	if in, ok := n.role.(*Instance); ok {
 		return in.discovery.ProbeRollout(isReady)
+	}
+	return ""
+}
+
+// CheckCredentials says why the probe of a rolling update should fail although the node is ready, or returns nil. s is
+// the node's status.
+//
+// With AllowPlaintext, two processes with different secrets can both lock through the remaining plaintext processes. The
+// update must not remove those. Once the check has passed, it always passes, so that the later process stops the update.
+func (n *Node) CheckCredentials(s *locktype.Status) error {
+	if s.PeerAuthentication != peer.ModeOptional || n.credentialsChecked.Load() {
+		return nil
+	}
+	name, err := n.findAuthError(s)
+	if err == nil {
+		n.credentialsChecked.Store(true)
+		return nil
+	}
+	if m := peer.MismatchOf(err); m != 0 {
+		return errors.New(health.DescribeMismatch(m, name))
+	}
+	return fmt.Errorf("cannot connect to %s: %s", name, peer.Printable(err.Error()))
+}
+
+// findAuthError returns the name of a peer at which authentication has failed, and the error.
+func (n *Node) findAuthError(s *locktype.Status) (name string, err error) {
+	if in, ok := n.role.(*Instance); ok {
+		return in.discovery.FindAuthError()
+	}
+	for _, id := range slices.Sorted(maps.Keys(s.Unreachable)) {
+		if err := s.Unreachable[id]; peer.IsAuthError(err) {
+			return fmt.Sprint("replica ", id), err
+		}
+	}
+	return "", nil
+}
+
+// mismatchWarning names a replica whose Secrets or TLS do not match those of this one, or returns "".
+func mismatchWarning(unreachable map[uint64]error) string {
+	for _, id := range slices.Sorted(maps.Keys(unreachable)) {
+		if m := peer.MismatchOf(unreachable[id]); m != 0 {
+			return health.DescribeMismatch(m, fmt.Sprint("replica ", id))
+		}
 	}
 	return ""
 }

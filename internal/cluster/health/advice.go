@@ -21,7 +21,8 @@ const (
 	ListAdvice = "Allow 30 s for DNS caches to expire. Then check that the discovery list has every running instance, not a sample"
 	JoinAdvice = restartAdvice + ". If there is no cluster yet, or most of its voters have stopped for good, " +
 		"make sure that no instance runs outside the discovery list. Then start one instance without Join"
-	TLSAdvice = "Undo the update, or stop all instances and then start them with the same setting. A rolling update cannot turn TLS on or off"
+	TurnAuthAdvice = "Give all processes the same setting, or undo the update. " +
+		"To turn authentication on or off, set Options.AllowPlaintext (QUORUMLOCK_ALLOW_PLAINTEXT) in one rolling update, and remove it in the next"
 	DirAdvice = "Give the instance a writable Dir or temporary directory with free space. It retries by itself"
 )
 
@@ -45,6 +46,11 @@ func (r Report) NextStep() string {
 }
 
 func (r Report) stepForCause() string {
+	for _, voter := range r.Replicas { // a restart would not help
+		if m := peer.MismatchOf(voter.Err); m != 0 && !voter.Reachable && r.Cause != Stopped {
+			return AdviceFor(m) + "."
+		}
+	}
 	switch d := r.deployment; r.Cause {
 	case None, Joining, NotAdded:
 		return ""
@@ -66,7 +72,7 @@ func (r Report) stepForCause() string {
 	case CannotHost:
 		return DirAdvice + "."
 	case Mismatch:
-		return "Give all instances the same Options.Groups and the same use of TLS, or undo the update that has changed them."
+		return "Give all instances the same Options.Groups, Options.Secrets and Options.TLS, or undo the update that has changed them."
 	}
 	return r.stepWithoutQuorum()
 }

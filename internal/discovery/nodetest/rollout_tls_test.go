@@ -15,7 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
-// The test follows both procedures of docs/OPERATIONS.md, each after a rolling update that has stalled.
+// Without AllowPlaintext, the rolling update stalls. If it is forced through, or all pods are stopped, a new cluster follows.
 func TestTurnTLSOnAndOff(t *testing.T) {
 	testenv.SkipSlow(t)
 	const usesTLS, lacksTLS = "Options.TLS is set here, but not at ", "Options.TLS is set at "

@@ -29,7 +29,7 @@ type Config struct {
 
 	Bind            func() (net.Listener, error)
 	Network         peer.Network
-	Certificates    *peer.Certificates
+	Auth            peer.Auth
 	SchedulingSlack func(wakeups int) time.Duration
 }
 
@@ -79,7 +79,7 @@ func New(cfg Config) (*Joiner, error) {
 	j := &Joiner{cfg: cfg, dir: dir, listeningSince: time.Now()}
 	j.cfg.Transport = peer.New(peer.Config{
 		Self:     peer.Identity{Cluster: cfg.Cluster, Address: cfg.Address, ElectionTimeout: cfg.ElectionTimeout},
-		Listener: listener, Network: cfg.Network, TLS: cfg.Certificates,
+		Listener: listener, Network: cfg.Network, Auth: cfg.Auth,
 		HandleQuery:        j.handleDiscovery,
 		OnMemberExpected:   func() { j.dialedByCluster.Store(true) },
 		Logger:             cfg.Logger,

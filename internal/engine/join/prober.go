@@ -91,7 +91,7 @@ func (p *Prober) Response(diskID peer.DiskID) peer.QueryResponse {
 	return peer.QueryResponse{Cluster: p.Cluster, Address: p.Address, DiskID: diskID, Groups: p.Groups, Level: p.Level, Peers: p.Peers}
 }
 
-// VerifyRequest dials the requester back and checks its identity. With TLS this also proves that the requester has
+// VerifyRequest dials the requester back and checks its identity. With certificates this also proves that the requester has
 // a certificate for its address. The errors are worded for the requester, which displays them, so "that member" means
 // this replica.
 func (p *Prober) VerifyRequest(request *peer.JoinRequest) (raft.JoinRequest, error) {

@@ -99,9 +99,10 @@ func (t *Transport) queryBoot(replica uint64, diskID DiskID, addr string) (Ident
 		// The longest supported round trip is a fifth of the election timeout. Allow twice that.
 		connectTimeout: cmp.Or(t.cfg.Self.ElectionTimeout, t.baseTimeoutTimes(1)) * 2 / 5,
 		timeout:        timeout,
-		handshake: func(ctx context.Context, raw net.Conn) (Identity, error) {
+		verifyLeaf:     t.verifierFor(replica),
+		handshake: func(_ context.Context, raw, conn net.Conn) (Identity, error) {
 			defer func() { _ = raw.Close() }()
-			responder, err := t.queryBootOn(ctx, raw, replica)
+			responder, err := t.queryBootOn(conn, replica)
 			if err == nil && responder.DiskID != diskID {
 				err = fmt.Errorf("peer: the process at that address has disk ID %s", responder.DiskID)
 			}
@@ -110,11 +111,7 @@ func (t *Transport) queryBoot(replica uint64, diskID DiskID, addr string) (Ident
 	}.run(ctx, t, addr)
 }
 
-func (t *Transport) queryBootOn(ctx context.Context, raw net.Conn, replica uint64) (responder Identity, err error) {
-	conn, err := t.maybeTLS(ctx, raw, replica)
-	if err != nil {
-		return responder, err
-	}
+func (t *Transport) queryBootOn(conn net.Conn, replica uint64) (responder Identity, err error) {
 	kind, payload, err := exchangeFrames(conn, kindBootQuery, t.encodeBootQuery(replica))
 	if err != nil {
 		return responder, err

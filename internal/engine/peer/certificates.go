@@ -29,11 +29,11 @@ type Certificates struct {
 	identity Identity // the replica that the certificate must identify, unless shared is set
 	shared   bool     // the certificates of all peers share a name instead
 
-	current atomic.Pointer[credentials]
+	current   atomic.Pointer[credentials]
+	reloadErr atomic.Pointer[string] // why the files have been unusable for two polls, or nil
 
 	// Only the watch goroutine uses these fields.
 	lastErr      string       // why the last reload failed, or ""
-	warned       bool         // whether lastErr was logged
 	expiryWarned *credentials // the credentials whose upcoming expiry was logged
 }
 
@@ -42,6 +42,9 @@ type credentials struct {
 	source pemContents
 	cert   tls.Certificate
 	roots  *x509.CertPool
+
+	// firstToExpire is the certificate that limits the chain: the leaf, an intermediate or the root.
+	firstToExpire *x509.Certificate
 }
 
 type pemContents struct{ cert, key, ca string }
@@ -113,6 +116,7 @@ func (c *Certificates) parse(pems pemContents) (*credentials, error) {
 	return creds, nil
 }
 
+// check validates the process's own chain, and sets creds.firstToExpire.
 func (c *Certificates) check(creds *credentials) error {
 	var chain []*x509.Certificate
 	for _, der := range creds.cert.Certificate {
@@ -123,8 +127,12 @@ func (c *Certificates) check(creds *credentials) error {
 		chain = append(chain, cert)
 	}
 	for _, use := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		if err := creds.verify(chain, use); err != nil {
+		paths, err := creds.pathsToRoots(chain, use)
+		if err != nil {
 			return fmt.Errorf("it must be for server and client authentication, and signed by an authority in TLS.CA %q: %w", c.files.CA, err)
+		}
+		if limit := limitOfPaths(paths); creds.firstToExpire == nil || compareExpiry(limit, creds.firstToExpire) < 0 {
+			creds.firstToExpire = limit
 		}
 	}
 	if c.shared {
@@ -163,28 +171,28 @@ func parseCAs(raw []byte) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// verify checks that chain leads to a trusted CA. Its error messages omit the current time, so that repeated errors can
-// be deduplicated.
+// verify checks that chain leads to a trusted CA.
 func (c *credentials) verify(chain []*x509.Certificate, use x509.ExtKeyUsage) error {
+	_, err := c.pathsToRoots(chain, use)
+	return err
+}
+
+// pathsToRoots returns the valid paths from the leaf of chain to a trusted CA, or an error if there is none. Its error
+// messages omit the current time, so that repeated errors can be deduplicated.
+func (c *credentials) pathsToRoots(chain []*x509.Certificate, use x509.ExtKeyUsage) ([][]*x509.Certificate, error) {
 	if len(chain) == 0 {
-		return errors.New("there is no certificate")
+		return nil, errors.New("there is no certificate")
 	}
 	intermediates := x509.NewCertPool()
 	for _, cert := range chain[1:] {
 		intermediates.AddCert(cert)
 	}
-	_, err := chain[0].Verify(x509.VerifyOptions{Roots: c.roots, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{use}})
+	paths, err := chain[0].Verify(x509.VerifyOptions{Roots: c.roots, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{use}})
 	if invalid := (x509.CertificateInvalidError{}); errors.As(err, &invalid) && invalid.Reason == x509.Expired {
 		expired := invalid.Cert
-		return fmt.Errorf("the certificate of %q is valid only from %s to %s", expired.Subject, expired.NotBefore.UTC().Format(time.RFC3339), expired.NotAfter.UTC().Format(time.RFC3339))
+		return nil, fmt.Errorf("the certificate of %q is valid only from %s to %s", expired.Subject, expired.NotBefore.UTC().Format(time.RFC3339), expired.NotAfter.UTC().Format(time.RFC3339))
 	}
-	return err
-}
-
-// Validity returns the validity period of the current certificate.
-func (c *Certificates) Validity() (notBefore, notAfter time.Time) {
-	leaf := c.current.Load().cert.Leaf
-	return leaf.NotBefore, leaf.NotAfter
+	return paths, err
 }
 
 // NamesReplica reports whether the current certificate names a replica ID. A replacement replica, which has a new ID,
@@ -225,26 +233,28 @@ func (c *Certificates) reload(logger *slog.Logger) {
 		if next, err = c.parse(pems); err == nil {
 			creds = next
 			c.current.Store(creds)
-			logger.Info("new TLS files are in use", "until", creds.cert.Leaf.NotAfter)
+			logger.Info("new TLS files are in use", "until", creds.firstToExpire.NotAfter)
 		}
 	}
-	if err == nil {
-		c.lastErr, c.warned = "", false
-	} else if msg := err.Error(); msg != c.lastErr {
-		c.lastErr, c.warned = msg, false
-	} else if !c.warned {
-		c.warned = true
-		logger.Warn("the TLS files cannot be used, the previous ones stay in use", "err", strings.ReplaceAll(msg, "\n", "; "))
+	switch {
+	case err == nil:
+		c.lastErr = ""
+		c.reloadErr.Store(nil)
+	case err.Error() != c.lastErr:
+		c.lastErr = err.Error()
+		c.reloadErr.Store(nil)
+	case c.reloadErr.Load() == nil:
+		oneLine := strings.ReplaceAll(c.lastErr, "\n", "; ")
+		c.reloadErr.Store(&oneLine)
+		logger.Warn("the TLS files cannot be used, the previous ones stay in use", "err", oneLine)
 	}
 	c.warnIfExpiring(creds, logger)
 }
 
-// warnIfExpiring logs one warning when a tenth of the certificate's validity period is left.
-func (c *Certificates) warnIfExpiring(creds *credentials, logger *slog.Logger) {
-	leaf := creds.cert.Leaf
-	if c.expiryWarned == creds || time.Until(leaf.NotAfter) > leaf.NotAfter.Sub(leaf.NotBefore)/10 {
-		return
+// ReloadProblem says why the present contents of the files cannot be used, or returns "".
+func (c *Certificates) ReloadProblem() string {
+	if text := c.reloadErr.Load(); text != nil {
+		return Printable(*text)
 	}
-	c.expiryWarned = creds
-	logger.Warn("the TLS certificate of this replica expires soon: peers will reject it after its validity ends", "until", leaf.NotAfter)
+	return ""
 }

@@ -53,8 +53,9 @@ func (t *Transport) dial(ctx context.Context, replica uint64, addr string) (c *C
 		return nil, fmt.Errorf("peer: dial replica %d: unknown address", replica)
 	}
 	// Dial the DNS records of addr in parallel. The first connection to complete its handshake wins.
-	c, err = dialRace[*Conn]{closeLoser: (*Conn).Close, handshake: func(ctx context.Context, raw net.Conn) (*Conn, error) {
+	c, err = dialRace[*Conn]{closeLoser: (*Conn).Close, verifyLeaf: t.verifierFor(replica), handshake: func(ctx context.Context, raw, conn net.Conn) (*Conn, error) {
 		c := t.newConn(raw, replica)
+		c.conn = conn
 		if !t.trackOutbound(c) {
 			return nil, ErrClosed
 		}
@@ -74,16 +75,10 @@ func (t *Transport) dial(ctx context.Context, replica uint64, addr string) (c *C
 	return c, nil
 }
 
-// clientHandshake performs the dialer's side of the handshake: TLS if configured, and then the exchange of hellos
-// (identity messages). The peer's hello is called a welcome. It also says how long ago the peer last heard from each
-// other replica.
+// clientHandshake performs the dialer's side of the handshake: the exchange of hellos (identity messages). The peer's
+// hello is called a welcome. It also says how long ago the peer last heard from each other replica.
 func (c *Conn) clientHandshake(ctx context.Context, addr string) error {
-	t := c.t
-	conn, err := t.maybeTLS(ctx, c.raw, c.replica)
-	if err != nil {
-		return err
-	}
-	c.conn = conn
+	t, conn := c.t, c.conn
 	encoded, err := t.encodeHello(ctx, c.replica, addr)
 	if err != nil {
 		return err
@@ -115,6 +110,9 @@ func exchangeFrames(conn net.Conn, kind Kind, request []byte) (Kind, []byte, err
 	var buf []byte
 	writeErr := writeFrame(conn, kind, request, &buf)
 	kind, response, err := readFrame(conn, maxHandshakeFrame, &buf)
+	if kind == kindReject && demandsSecret(response) {
+		return 0, nil, SecretsOnlyThere
+	}
 	return kind, response, wrapRemoteAlert(cmp.Or(err, writeErr))
 }
 

@@ -3,6 +3,7 @@ package peer
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"net"
 	"time"
@@ -19,8 +20,12 @@ const (
 // now belong to an unrelated process.
 type dialRace[T any] struct {
 	// handshake runs on each new connection, and must return when that connection fails. If it returns an error, the
-	// connection is closed.
-	handshake func(ctx context.Context, raw net.Conn) (T, error)
+	// connection is closed. conn is raw, or the TLS connection over it.
+	handshake func(ctx context.Context, raw, conn net.Conn) (T, error)
+	// verifyLeaf, when set, checks the identity of the other end if the ends use certificates.
+	verifyLeaf func(*x509.Certificate) error
+	// skipTLS makes the connection plaintext, whatever Config.Auth says.
+	skipTLS bool
 	// closeLoser, when set, releases the result of an attempt that succeeded after its timeout or after the race ended.
 	closeLoser func(T)
 	// connectTimeout and timeout, when set, replace the adaptive timeouts of the connection and of the whole attempt.
@@ -94,11 +99,13 @@ func (r dialRace[T]) runAttempt(ctx context.Context, t *Transport, e *endpoint, 
 	connectTimeout := cmp.Or(r.connectTimeout, min(timeout/2, t.baseTimeoutTimes(connectCapFactor))+slack)
 	attemptCtx, cancel := context.WithTimeout(ctx, timeout+slack)
 	defer cancel()
-	connectCtx, cancelConnect := context.WithTimeout(attemptCtx, connectTimeout)
-	raw, err := t.cfg.Network.Dial(connectCtx, target)
-	cancelConnect()
-	if a.err = err; err == nil {
-		a = r.runHandshake(attemptCtx, raw)
+	a = r.connect(attemptCtx, t, target, connectTimeout)
+	if t.cfg.Auth.triesPlaintextAfter(a.err) && attemptCtx.Err() == nil {
+		r.skipTLS = true
+		// If the other end refuses plaintext, it does have TLS, and the first connection merely broke.
+		if plain := r.connect(attemptCtx, t, target, connectTimeout); MismatchOf(plain.err) == 0 {
+			a = plain
+		}
 	}
 	if a.err == nil {
 		e.succeeded(target)
@@ -113,11 +120,23 @@ func (r dialRace[T]) runAttempt(ctx context.Context, t *Transport, e *endpoint, 
 	return a
 }
 
-// runHandshake runs the handshake until ctx ends.
-func (r dialRace[T]) runHandshake(ctx context.Context, raw net.Conn) (a attempt[T]) {
+// connect opens one connection to target, and runs the handshakes until ctx ends.
+func (r dialRace[T]) connect(ctx context.Context, t *Transport, target string, connectTimeout time.Duration) (a attempt[T]) {
+	connectCtx, cancelConnect := context.WithTimeout(ctx, connectTimeout)
+	raw, err := t.cfg.Network.Dial(connectCtx, target)
+	cancelConnect()
+	if err != nil {
+		return attempt[T]{err: err}
+	}
 	setSocketOptions(raw)
 	stop := context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })
-	a.result, a.err = r.handshake(ctx, raw)
+	conn := raw
+	if t.cfg.Auth.usesTLS() && !r.skipTLS {
+		conn, a.err = t.cfg.Auth.dialTLS(ctx, raw, r.verifyLeaf)
+	}
+	if a.err == nil {
+		a.result, a.err = r.handshake(ctx, raw, conn)
+	}
 	if !stop() && a.err == nil && r.closeLoser != nil { // the expired deadline has made the connection unusable
 		r.closeLoser(a.result)
 		a.err = ctx.Err()

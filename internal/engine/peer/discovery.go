@@ -79,11 +79,11 @@ func (d *DiskID) UnmarshalText(text []byte) error {
 }
 
 // Discover sends a query to addr. It accepts a response only from a process that has the same cluster name and
-// advertises addr. With TLS, the responder needs a certificate for that host or for its replica ID.
+// advertises addr. With certificates, the responder needs a certificate for that host or for its replica ID.
 func (t *Transport) Discover(ctx context.Context, addr string, q Query) (QueryResponse, error) {
-	r := dialRace[QueryResponse]{handshake: func(ctx context.Context, raw net.Conn) (QueryResponse, error) {
+	r := dialRace[QueryResponse]{handshake: func(_ context.Context, raw, conn net.Conn) (QueryResponse, error) {
 		defer func() { _ = raw.Close() }()
-		return t.discover(ctx, raw, addr, q)
+		return t.discover(conn, addr, q)
 	}}
 	if q.JoinRequest != nil { // the member is known to be up, and needs time to dial the sender and commit to the log
 		r.timeout = t.baseTimeoutTimes(maxHandshakeFactor)
@@ -91,12 +91,8 @@ func (t *Transport) Discover(ctx context.Context, addr string, q Query) (QueryRe
 	return r.run(ctx, t, addr)
 }
 
-func (t *Transport) discover(ctx context.Context, raw net.Conn, addr string, q Query) (resp QueryResponse, err error) {
-	var leaf *x509.Certificate // verified below, once the response has named the replica
-	conn, err := t.tlsHandshake(ctx, raw, func(c *x509.Certificate) error { leaf = c; return nil })
-	if err != nil {
-		return resp, err
-	}
+func (t *Transport) discover(conn net.Conn, addr string, q Query) (resp QueryResponse, err error) {
+	leaf := peerCertificate(conn) // verified below, once the response has named the replica
 	payload, err := sendQuery(conn, q)
 	switch {
 	case err != nil:

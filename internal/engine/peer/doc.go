@@ -8,7 +8,8 @@
 //
 // A replica of another cluster is rejected before any of these checks: see cluster.go.
 //
-// With Config.TLS, each side also presents a certificate, which must match the replica ID in its hello: see tls.go.
+// With Config.Auth, a TLS handshake comes first: see tls_handshake.go. In it each side proves that it knows a shared
+// secret (secret.go), or presents a certificate, which must match the replica ID in its hello (tls.go).
 //
 // Messages are framed, bounded in size and protected by a CRC. They may be lost when a connection fails, but are never
 // altered. No input on the port can crash the process or make it allocate much more than was actually sent.

@@ -100,7 +100,7 @@ func readFrame(r io.Reader, limit int, buf *[]byte) (Kind, []byte, error) {
 func readFrameFunc(r io.Reader, limitOf func(Kind) int, buf *[]byte) (Kind, []byte, error) {
 	var header [headerLen]byte
 	if n, err := io.ReadFull(r, header[:]); isTLS(header[:n]) {
-		return 0, nil, errPeerRequiresTLS
+		return 0, nil, TLSOnlyThere
 	} else if err != nil {
 		return 0, nil, err
 	}
@@ -121,9 +121,15 @@ func readFrameFunc(r io.Reader, limitOf func(Kind) int, buf *[]byte) (Kind, []by
 	return Kind(header[3]), payload, nil
 }
 
+// The types of TLS records with which a connection can begin. No frame begins with either.
+const (
+	tlsRecordAlert     = 21
+	tlsRecordHandshake = 22
+)
+
 // isTLS reports whether b starts a TLS handshake or alert record. An alert is shorter than a frame header.
 func isTLS(b []byte) bool {
-	return len(b) > 1 && (b[0] == 21 || b[0] == 22) && b[1] == 3
+	return len(b) > 1 && (b[0] == tlsRecordAlert || b[0] == tlsRecordHandshake) && b[1] == 3
 }
 
 // readPayload reads size bytes into buf. It grows buf in steps as the bytes arrive: see minBufferGrowth.

@@ -31,10 +31,10 @@ func (t *Transport) readFirstFrame(raw net.Conn) (first firstFrame, err error) {
 	first.deadline = time.Now().Add(timeout)
 	_ = raw.SetDeadline(first.deadline)
 	setSocketOptions(raw)
-	if first.conn, err = t.maybeTLS(ctx, raw, 0 /* dialedID: none on the accepting side */); err == nil {
+	if first.conn, err = t.accept(ctx, raw); err == nil {
 		first.kind, first.payload, err = readFrame(first.conn, maxHandshakeFrame, new([]byte))
 	}
-	t.refuseTLSMismatch(raw, err)
+	t.recordMismatch(raw, err)
 	return first, err
 }
 

@@ -20,12 +20,8 @@ type instanceHello struct {
 
 // DialInstance opens a stream to the instance at addr, whose Config.InstanceStream receives the other end.
 func (t *Transport) DialInstance(ctx context.Context, addr string) (*Stream, error) {
-	return dialRace[*Stream]{closeLoser: (*Stream).Close, handshake: func(ctx context.Context, raw net.Conn) (*Stream, error) {
-		const anyReplica = ^uint64(0) // a shared certificate names no replica
-		conn, err := t.maybeTLS(ctx, raw, anyReplica)
-		if err != nil {
-			return nil, err
-		}
+	verifyLeaf := t.verifierFor(0 /* replica: a shared certificate names none */)
+	return dialRace[*Stream]{closeLoser: (*Stream).Close, verifyLeaf: verifyLeaf, handshake: func(_ context.Context, raw, conn net.Conn) (*Stream, error) {
 		kind, payload, err := exchangeFrames(conn, kindInstanceHello, t.encodeInstanceHello())
 		switch {
 		case err != nil:

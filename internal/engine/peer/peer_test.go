@@ -39,17 +39,19 @@ type node struct {
 }
 
 type setup struct {
-	host   *simnet.Host // nil for loopback
-	listen string
-	faults FaultInjector
-	id     Identity
-	book   *Store
-	gated  bool
-	tls    *Certificates
-	told   map[uint64]string
-	logger *slog.Logger
-	dial   func(ctx context.Context, addr string) (net.Conn, error)
-	show   func(context.Context) error
+	host           *simnet.Host // nil for loopback
+	listen         string
+	faults         FaultInjector
+	id             Identity
+	book           *Store
+	gated          bool
+	tls            *Certificates
+	secrets        []Secret
+	allowPlaintext bool
+	told           map[uint64]string
+	logger         *slog.Logger
+	dial           func(ctx context.Context, addr string) (net.Conn, error)
+	show           func(context.Context) error
 }
 
 func (s setup) start(t testing.TB) *node {
@@ -79,7 +81,7 @@ func (s setup) start(t testing.TB) *node {
 		s.logger = slog.New(slog.DiscardHandler)
 	}
 	n.Transport = New(Config{
-		TLS:                 s.tls,
+		Auth:                Auth{Secrets: s.secrets, Certificates: s.tls, AllowPlaintext: s.allowPlaintext},
 		ConfiguredAddresses: func(id uint64) []string { return []string{s.told[id]} },
 		Self:                s.id,
 		Store:               s.book,

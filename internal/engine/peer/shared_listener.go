@@ -22,7 +22,7 @@ type sharedConn struct {
 }
 
 // Share returns a listener for the Transport of a replica, which receives all connections except those of DialInstance
-// until it is closed. It replaces the listener of an earlier call. Both Transports must have the same Config.TLS.
+// until it is closed. It replaces the listener of an earlier call. Both Transports must have the same Config.Auth.
 func (t *Transport) Share() net.Listener {
 	l := &sharedListener{addr: t.cfg.Listener.Addr(), conns: make(chan net.Conn), closed: make(chan struct{})}
 	t.shared.Store(l)

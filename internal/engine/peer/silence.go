@@ -39,7 +39,7 @@ func isUnreachable(err error) bool {
 
 // respondsTo sends one plaintext frame over a new connection, and reports whether anything comes back.
 func (t *Transport) respondsTo(ctx context.Context, addr string, kind Kind, payload []byte) bool {
-	_, err := dialRace[int64]{handshake: func(_ context.Context, raw net.Conn) (int64, error) {
+	_, err := dialRace[int64]{skipTLS: true, handshake: func(_ context.Context, raw, _ net.Conn) (int64, error) {
 		defer func() { _ = raw.Close() }()
 		if err := writeFrame(raw, kind, payload, new([]byte)); err != nil {
 			return 0, err

@@ -1,8 +1,6 @@
 package peer
 
 import (
-	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -17,76 +15,22 @@ import (
 // uriScheme is the scheme of the URIs with which a certificate names replicas: quorumlock://CLUSTER/ID.
 const uriScheme = "quorumlock"
 
-// alpnProtocol is the required ALPN protocol. It prevents another service with a certificate for the same host from
-// being mistaken for a replica.
-const alpnProtocol = "quorumlock-peer"
-
-var (
-	// errTLSAuth means that one side failed to authenticate to the other.
-	errTLSAuth         = errors.New("peer: TLS authentication failed")
-	errPeerRequiresTLS = fmt.Errorf("%w: the other side uses TLS, and this replica does not", errTLSAuth)
-	errPeerLacksTLS    = fmt.Errorf("%w: the other side does not use TLS, and this replica does", errTLSAuth)
-	errPeerMayLackTLS  = errors.New("TLS handshake failed, and the other side may not use TLS")
-)
-
-// maybeTLS performs the TLS handshake on a new connection, if TLS is configured. A dialer passes the expected replica
-// ID as dialedID. The accepting side passes 0, and must call verifyPeerCert once the peer's hello (handshake message)
-// has given its ID.
-func (t *Transport) maybeTLS(ctx context.Context, raw net.Conn, dialedID uint64) (net.Conn, error) {
-	if dialedID == 0 {
-		return t.tlsHandshake(ctx, raw, nil)
-	}
-	return t.tlsHandshake(ctx, raw, func(leaf *x509.Certificate) error { return t.verifyCertFor(leaf, dialedID) })
-}
-
-// tlsHandshake implements maybeTLS. It acts as the client if verifyServer is set, and as the server otherwise.
-func (t *Transport) tlsHandshake(ctx context.Context, raw net.Conn, verifyServer func(leaf *x509.Certificate) error) (net.Conn, error) {
-	if t.cfg.TLS == nil {
-		return raw, nil
-	}
-	creds := t.cfg.TLS.current.Load()
-	use := x509.ExtKeyUsageClientAuth
-	if verifyServer != nil {
-		use = x509.ExtKeyUsageServerAuth
-	}
-	conf := &tls.Config{
-		MinVersion:                  tls.VersionTLS13,
-		Certificates:                []tls.Certificate{creds.cert},
-		NextProtos:                  []string{alpnProtocol},
-		ClientAuth:                  tls.RequireAnyClientCert,
-		InsecureSkipVerify:          true, // VerifyConnection checks the replica's identity instead of the host name
-		SessionTicketsDisabled:      true,
-		DynamicRecordSizingDisabled: true,
-		VerifyConnection: func(s tls.ConnectionState) error {
-			if s.NegotiatedProtocol != alpnProtocol {
-				return fmt.Errorf("the negotiated ALPN protocol is %q, not %q", s.NegotiatedProtocol, alpnProtocol)
-			}
-			if err := creds.verify(s.PeerCertificates, use); err != nil || verifyServer == nil {
-				return err
-			}
-			return verifyServer(s.PeerCertificates[0])
-		},
-	}
-	conn := tls.Server(raw, conf)
-	if verifyServer != nil {
-		conn = tls.Client(raw, conf)
-	}
-	if err := conn.HandshakeContext(ctx); err != nil {
-		return nil, classifyTLSError(err)
-	}
-	return conn, nil
-}
-
-// verifyPeerCert checks that the peer's certificate on conn is valid for replica.
+// verifyPeerCert checks that the peer's certificate on conn is valid for replica, if the ends use certificates.
 func (t *Transport) verifyPeerCert(conn net.Conn, replica uint64) error {
-	if t.cfg.TLS == nil {
+	leaf := peerCertificate(conn)
+	if leaf == nil {
 		return nil
 	}
-	return t.verifyCertFor(conn.(*tls.Conn).ConnectionState().PeerCertificates[0], replica)
+	return t.verifyCertFor(leaf, replica)
+}
+
+// verifierFor returns verifyCertFor for one replica.
+func (t *Transport) verifierFor(replica uint64) func(*x509.Certificate) error {
+	return func(leaf *x509.Certificate) error { return t.verifyCertFor(leaf, replica) }
 }
 
 func (t *Transport) verifyCertFor(leaf *x509.Certificate, replica uint64) error {
-	if c := t.cfg.TLS; c.shared {
+	if c := t.cfg.Auth.Certificates; c.shared {
 		return verifySharedName(c.current.Load().cert.Leaf, leaf)
 	}
 	return verifyCertIdentity(leaf, t.cfg.Self.Cluster, replica, t.cfg.ConfiguredAddresses(replica))
@@ -200,29 +144,6 @@ func certNames(leaf *x509.Certificate) string {
 		return "no host and no replica"
 	}
 	return Printable(s)
-}
-
-// classifyTLSError wraps handshake failures that need an operator's attention in errTLSAuth, to distinguish them from
-// dropped connections.
-func classifyTLSError(err error) error {
-	switch {
-	case errors.As(err, new(tls.RecordHeaderError)):
-		return fmt.Errorf("%w: %w", errPeerLacksTLS, err)
-	case errors.Is(wrapRemoteAlert(err), errTLSAuth):
-		return wrapRemoteAlert(err)
-	case errors.As(err, new(net.Error)), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, context.Canceled):
-		return fmt.Errorf("%w: %w", errPeerMayLackTLS, err)
-	}
-	return fmt.Errorf("%w: %w", errTLSAuth, err)
-}
-
-// wrapRemoteAlert wraps a TLS alert from the peer in errTLSAuth, and returns other errors unchanged.
-func wrapRemoteAlert(err error) error {
-	var op *net.OpError
-	if errors.As(err, &op) && op.Op == "remote error" {
-		return fmt.Errorf("%w: the other side does not accept this replica's certificate or handshake, and its log says why: %w", errTLSAuth, op.Err)
-	}
-	return err
 }
 
 // IsRejected reports whether a dial failed because of how the process at the address responded, rather than because

@@ -111,7 +111,7 @@ func holding(t testing.TB, ca *testca.Authority, template *x509.Certificate, tru
 	roots, err := parseCAs([]byte(from.ca))
 	require.NoError(t, err)
 	c := &Certificates{files: files}
-	c.current.Store(&credentials{source: from, cert: own, roots: roots})
+	c.current.Store(&credentials{source: from, cert: own, roots: roots, firstToExpire: own.Leaf})
 	return c
 }
 
@@ -189,9 +189,9 @@ func TestTLSRefusals(t *testing.T) {
 		{name: "dialled one that may only dial", one: good("one.test"), two: with("two.test", only(x509.ExtKeyUsageClientAuth)),
 			oneSays: "incompatible key usage", twoSays: "bad certificate"},
 		{name: "plain dialler", one: nil, two: good("two.test"), refusals: 1,
-			oneSays: "this replica uses TLS, and the other one does not", twoSays: "does not look like a TLS handshake"},
+			oneSays: "this replica uses TLS, and the other one does not", twoSays: "the other side does not use TLS"},
 		{name: "plain dialled one", one: good("one.test"), two: nil,
-			quietOne: true, oneSays: "the other side may not use TLS", twoSays: "the other side uses TLS, and this replica does not"},
+			quietOne: true, oneSays: "the other side does not use TLS", twoSays: "the other side uses TLS, and this replica does not"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			oneLog, oneLogger := newWarnings()
@@ -419,7 +419,7 @@ func testTLSLinkComesBackWithAnotherCertificate(t *testing.T) {
 			require.NoError(t, err)
 			roots, err := os.ReadFile(filesIn(dirs[id]).CA)
 			require.NoError(t, err)
-			for now := n.cfg.TLS.current.Load(); now.source.cert != string(want) || now.source.ca != string(roots); now = n.cfg.TLS.current.Load() {
+			for now := n.cfg.Auth.Certificates.current.Load(); now.source.cert != string(want) || now.source.ca != string(roots); now = n.cfg.Auth.Certificates.current.Load() {
 				select {
 				case <-time.After(10 * time.Millisecond):
 				case <-late:

@@ -75,10 +75,10 @@ type Config struct {
 	// start). BeforeHello is thus the last chance to record on disk that peers may know this boot. If BeforeHello
 	// returns an error, the hello is not sent. ctx ends with the handshake.
 	BeforeHello func(ctx context.Context) error
-	// TLS, if set, enables mutual TLS on all connections.
-	TLS *Certificates
+	// Auth has the credentials for mutual TLS, if any.
+	Auth Auth
 	// ConfiguredAddresses returns the addresses of a replica according to local configuration, as opposed to those that
-	// the replica advertises. It is required only with TLS.
+	// the replica advertises. It is required only with Auth.Certificates.
 	ConfiguredAddresses func(replica uint64) []string
 
 	// CPUStarvationSlack, if set, returns the time to add to a timeout while this process is starved of CPU. wakeups is
@@ -95,15 +95,15 @@ type Config struct {
 // A Transport manages all of one replica's connections with its peers. It accepts handshakes as soon as it is created,
 // but holds messages back until Open is called.
 type Transport struct {
-	cfg          Config
-	opened       chan struct{}   // closed by Open
-	ctx          context.Context // canceled by Close
-	cancel       context.CancelFunc
-	workers      sync.WaitGroup
-	handshakeSem chan struct{} // one permit per inbound handshake, including those that were closed but have not returned
-	failures     *failureTracker
-	shared       atomic.Pointer[sharedListener] // receives the connections of replicas; see Share
-	tlsMismatch  atomic.Pointer[tlsMismatch]    // the latest, or nil
+	cfg           Config
+	opened        chan struct{}   // closed by Open
+	ctx           context.Context // canceled by Close
+	cancel        context.CancelFunc
+	workers       sync.WaitGroup
+	handshakeSem  chan struct{} // one permit per inbound handshake, including those that were closed but have not returned
+	failures      *failureTracker
+	shared        atomic.Pointer[sharedListener] // receives the connections of replicas; see Share
+	refusedDialer atomic.Pointer[refusedDialer]  // the latest, or nil
 
 	mu                  sync.Mutex
 	raftMessagesAllowed bool // set by Open
@@ -152,8 +152,9 @@ func New(cfg Config) *Transport {
 	if t.cfg.Listener != nil {
 		t.workers.Go(t.acceptLoop)
 	}
-	if _, isShared := cfg.Listener.(*sharedListener); cfg.TLS != nil && !isShared { // the owner of a shared listener reloads the files
-		t.workers.Go(func() { cfg.TLS.watch(t.ctx.Done(), cfg.Logger) })
+	_, isShared := cfg.Listener.(*sharedListener) // the owner of a shared listener reloads the files
+	if files := cfg.Auth.Certificates; files != nil && !isShared {
+		t.workers.Go(func() { files.watch(t.ctx.Done(), cfg.Logger) })
 	}
 	return t
 }

@@ -1,7 +1,6 @@
 package peer
 
 import (
-	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 )
@@ -9,14 +8,14 @@ import (
 // refuseUnknownDialer rejects the dialer and returns an error, unless its certificate may be that of a peer. The
 // authority may also sign for other services, and any other answer, even a rejection, describes the cluster.
 func (t *Transport) refuseUnknownDialer(first firstFrame) error {
-	if t.cfg.TLS == nil {
+	leaf := peerCertificate(first.conn)
+	if leaf == nil {
 		return nil
 	}
 	var h hello // a query names no sender
 	if first.kind == kindHello {
 		h, _, _ = decodeHello(first.payload) // checkHello reports the error to a peer
 	}
-	leaf := first.conn.(*tls.Conn).ConnectionState().PeerCertificates[0]
 	if t.mayBePeer(leaf, h.Replica) {
 		return nil
 	}
@@ -25,7 +24,7 @@ func (t *Transport) refuseUnknownDialer(first firstFrame) error {
 		t.reportMemberExpected(&h) // it may be this process's list that is wrong
 	}
 	rule := "not among its Peers or Members, and names no replica of its cluster"
-	if t.cfg.TLS.shared {
+	if t.cfg.Auth.Certificates.shared {
 		rule = "not a name in its own certificate"
 	}
 	rejection := &Rejection{Code: CodeBadCertificate, By: self.Replica, Text: fmt.Sprintf("the certificate is for %s, which is %s", certNames(leaf), rule)}
@@ -41,7 +40,7 @@ func (t *Transport) refuseUnknownDialer(first firstFrame) error {
 // mayBePeer reports whether leaf is valid for any replica of the cluster, or for a process that may join it. claimed is
 // the dialer's replica ID, or 0. A hello must also pass verifyPeerCert.
 func (t *Transport) mayBePeer(leaf *x509.Certificate, claimed uint64) bool {
-	if t.cfg.TLS.shared {
+	if t.cfg.Auth.Certificates.shared {
 		return t.verifyCertFor(leaf, claimed) == nil
 	}
 	cluster := t.cfg.Self.Cluster

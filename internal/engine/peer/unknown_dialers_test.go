@@ -60,10 +60,10 @@ func TestOnlyPeersLearnAboutTheCluster(t *testing.T) {
 		return (&hello{Identity: Identity{Cluster: cluster, Replica: 1, DiskID: DiskID{1}}, to: to}).encode()
 	}
 	for name, cfg := range map[string]Config{
-		"Peers":           {Self: self, TLS: host("two.test"), ConfiguredAddresses: func(uint64) []string { return list }},
-		"Members":         {Self: self, TLS: host("two.test"), ConfiguredAddresses: func(id uint64) []string { return []string{hosts[id]} }},
-		"empty directory": {Self: Identity{Cluster: "secret"}, TLS: host("two.test")},
-		"Discover":        {Self: self, TLS: shared},
+		"Peers":           {Self: self, Auth: Auth{Certificates: host("two.test")}, ConfiguredAddresses: func(uint64) []string { return list }},
+		"Members":         {Self: self, Auth: Auth{Certificates: host("two.test")}, ConfiguredAddresses: func(id uint64) []string { return []string{hosts[id]} }},
+		"empty directory": {Self: Identity{Cluster: "secret"}, Auth: Auth{Certificates: host("two.test")}},
+		"Discover":        {Self: self, Auth: Auth{Certificates: shared}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg.HandleQuery = func(Query) QueryResponse { return QueryResponse{Peers: list} }
@@ -87,10 +87,10 @@ func TestOnlyPeersLearnAboutTheCluster(t *testing.T) {
 			}
 
 			peers := []*Certificates{host("one.test")}
-			if !cfg.TLS.shared {
+			if !cfg.Auth.Certificates.shared {
 				peers = append(peers, uri("quorumlock://secret/7"))
 			}
-			if !cfg.TLS.shared && tr.cfg.Store != nil {
+			if !cfg.Auth.Certificates.shared && tr.cfg.Store != nil {
 				require.NoError(t, tr.cfg.Store.AddAddress(t.Context(), 8, "unlisted.test:7000", time.Now()))
 				peers = append(peers, host("unlisted.test"))
 			}
@@ -109,7 +109,7 @@ func TestUnlistedReplicaStillPreventsABootstrap(t *testing.T) {
 	ca := newCA(t, "ca")
 	var expected atomic.Bool
 	tr := listenWith(t, Config{
-		Self: Identity{Cluster: "test"}, TLS: holding(t, ca, testca.Hosts("two.test"), ca),
+		Self: Identity{Cluster: "test"}, Auth: Auth{Certificates: holding(t, ca, testca.Hosts("two.test"), ca)},
 		HandleQuery:      func(Query) QueryResponse { return QueryResponse{Peers: []string{hosts[2]}} },
 		OnMemberExpected: func() { expected.Store(true) },
 	})

@@ -27,6 +27,8 @@ type bootstrap struct {
 	others func() []uint64 // see Replica.otherInitialMembers
 	wait   time.Duration   // for missing initial members
 
+	meetsOtherSecret func() bool // see Replica.meetsOtherSecret
+
 	mu                    *sync.Mutex // the replica's
 	participating         bool
 	conflictReported      bool                         // the conflicts have been reported as this replica's failure
@@ -142,9 +144,21 @@ func (b *bootstrap) recentlyRejectedByUnverifiedPeer() bool {
 	return time.Since(b.unverifiedRejectionAt) < b.conflictTTL()
 }
 
+// meetsOtherSecret reports whether a peer has responded, but has no secret in common with this replica. That peer is not
+// missing, and may be part of a running cluster.
+func (r *Replica) meetsOtherSecret() bool {
+	for _, err := range r.peers.Unreachable() {
+		if peer.MismatchOf(err).ConcernsSecrets() {
+			return true
+		}
+	}
+	return false
+}
+
 // mayParticipate reports whether this initial member may start participating. It has been listening for waited.
 func (b *bootstrap) mayParticipate(waited time.Duration) bool {
-	others, unverifiedRejection := b.others(), b.recentlyRejectedByUnverifiedPeer()
+	others := b.others()
+	clusterMayExist := b.recentlyRejectedByUnverifiedPeer() || b.meetsOtherSecret()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	agree := 1
@@ -160,7 +174,7 @@ func (b *bootstrap) mayParticipate(waited time.Duration) bool {
 	conflicts := b.recentConflictsLocked()
 	conflictParticipates := slices.ContainsFunc(conflicts, func(rejection *peer.Rejection) bool { return rejection.Bootstrapped })
 	allAgree := agree == 1+len(others)
-	waitOver := waited >= b.wait && !unverifiedRejection
+	waitOver := waited >= b.wait && !clusterMayExist
 	return !conflictParticipates && !b.conflictReported && 2*agree > 1+len(others) && agree > len(conflicts) && (allAgree || waitOver)
 }
 

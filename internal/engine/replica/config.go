@@ -56,8 +56,8 @@ type Config struct {
 	// has been applied, so the leader waits longer, to replicate the bundles of several replicas together. It may be nil.
 	IsPaced func(entry []byte) bool
 
-	// Certificates is nil if connections do not use TLS.
-	Certificates *peer.Certificates
+	// Auth has the credentials for connections with peers.
+	Auth peer.Auth
 
 	// Restore is the path of the backup file from which the cluster is bootstrapped, or "".
 	Restore string

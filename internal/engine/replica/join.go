@@ -20,7 +20,7 @@ func NewJoiner(cfg Config) (Joiner, error) {
 	j, err := join.New(join.Config{
 		Prober: cfg.prober(), Dir: cfg.Dir, Join: cfg.Join, BackupChecksum: cfg.BackupChecksum, RestoreErr: cfg.RestoreErr,
 		ElectionTimeout: cfg.ElectionTimeout, Logger: cfg.Logger,
-		Bind: cfg.Bind, Network: cfg.Network(), Certificates: cfg.Certificates, SchedulingSlack: cfg.SchedulingSlack,
+		Bind: cfg.Bind, Network: cfg.Network(), Auth: cfg.Auth, SchedulingSlack: cfg.SchedulingSlack,
 	})
 	return Joiner{j, cfg}, err
 }

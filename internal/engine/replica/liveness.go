@@ -301,6 +301,8 @@ func unreachableReason(err error) error {
 		return nil
 	case errors.As(err, &rejection):
 		return rejection
+	case peer.MismatchOf(err) != 0:
+		return peer.MismatchOf(err)
 	case errors.As(err, &errno):
 		return errno
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &timeout) && timeout.Timeout():

@@ -126,7 +126,7 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 		Store:               store,
 		Listener:            listener,
 		Network:             cfg.Network(),
-		TLS:                 cfg.Certificates,
+		Auth:                cfg.Auth,
 		ConfiguredAddresses: r.registry.trustedAddresses,
 		Receive:             r.transport.receive,
 		PayloadLimits:       payloadLimits,

@@ -23,6 +23,7 @@ var mayImport = map[string][]string{
 	"internal/pkg/limits":    {"internal/state/wire"},
 	"internal/pkg/pipeline":  {"internal/pkg/limits"},
 	"internal/pkg/proc":      {"internal/pkg/limits", "internal/pkg/logqueue"},
+	"internal/pkg/secrets":   {"internal/typed"},
 	"internal/pkg/shard":     {"internal/state/lockfsm"},
 
 	// Packages that other modules import.
@@ -67,10 +68,10 @@ var mayImport = map[string][]string{
 	"internal/forward":           role("internal/discovery/report", "internal/discovery/timing", "internal/engine/peer", "internal/link", "internal/session"),
 	"internal/discovery":         role("internal/discovery/...", "internal/forward", "internal/cluster/backup", "internal/cluster/health", "internal/cluster/members", "internal/engine/...", "internal/link"),
 	"internal/node":              role("internal/discovery", "internal/discovery/report", "internal/discovery/timing", "internal/forward", "internal/lockservice", "internal/server/tenant", "internal/fast", "internal/client", "internal/server", "internal/session", "internal/session/quota", "internal/protocol", "internal/cluster/...", "internal/engine/...", "internal/holdctx", "internal/link"),
-	".":                          role("internal/node", "internal/cluster/backup", "internal/cluster/members", "internal/holdctx", "internal/session", "internal/session/quota", "internal/protocol", "internal/engine/...", "internal/boottime", "internal/link", "internal/typed"),
+	".":                          role("internal/node", "internal/cluster/backup", "internal/cluster/health", "internal/cluster/members", "internal/holdctx", "internal/session", "internal/session/quota", "internal/protocol", "internal/engine/...", "internal/boottime", "internal/link", "internal/typed"),
 
 	// Packages built on the public API.
-	"app":                    {".", "fencing", "internal/node", "internal/pkg/hostport", "internal/pkg/logqueue", "internal/typed"},
+	"app":                    {".", "fencing", "internal/node", "internal/pkg/hostport", "internal/pkg/logqueue", "internal/pkg/secrets", "internal/typed"},
 	"election":               {"internal/pkg/backoff", "internal/pkg/check", "internal/pkg/cron", "internal/pkg/proc", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
 	"dashboard":              {".", "dashboard/api", "sessions", "fencing", "internal/typed", "internal/node", "internal/protocol", "internal/engine/raft", "internal/cluster/health", "internal/pkg/cron"},
 	"dashboard/...":          {}, // programs that read the JSON link no Raft

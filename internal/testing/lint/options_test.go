@@ -122,10 +122,12 @@ func (p product) variables() map[string]bool {
 }
 
 // sets reports whether a variable sets a field. Variables are named after their fields, as QUORUMLOCK_ZONE and
-// QUORUMLOCK_TLS_KEY are. The tests of package app check that FromEnv reads them so.
+// QUORUMLOCK_TLS_KEY are, or after one element, as QUORUMLOCK_SECRET is. The tests of package app
+// check that FromEnv reads them so.
 func sets(variable, field string) bool {
 	short, field := strings.TrimPrefix(variable, variablePrefix), strings.ToUpper(field)
-	return strings.ReplaceAll(short, "_", "") == field || strings.HasPrefix(short, field+"_")
+	element := strings.TrimSuffix(field, "S")
+	return strings.ReplaceAll(short, "_", "") == field || strings.HasPrefix(short, field+"_") || strings.HasPrefix(short+"_", element+"_")
 }
 
 // value evaluates a constant expression in f. The value of any other expression is unknown.

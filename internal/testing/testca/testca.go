@@ -46,6 +46,18 @@ func authority(name string, above *Authority) (*Authority, error) {
 	return &Authority{PEM: encode("CERTIFICATE", der), cert: cert, key: key}, err
 }
 
+// Until returns a root with the same name and key as the root a, which is valid until end.
+func (a *Authority) Until(end time.Time) (*Authority, error) {
+	template := *a.cert
+	template.NotAfter = end
+	der, err := x509.CreateCertificate(rand.Reader, &template, &template, a.key.Public(), a.key)
+	if err != nil {
+		return nil, err
+	}
+	cert, err := x509.ParseCertificate(der)
+	return &Authority{PEM: encode("CERTIFICATE", der), cert: cert, key: a.key}, err
+}
+
 // Hosts is a template of a certificate for hosts, names or IPs.
 func Hosts(hosts ...string) *x509.Certificate {
 	c := &x509.Certificate{}

@@ -1,0 +1,80 @@
+package app_test
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/app"
+)
+
+const (
+	oldSecret = "/m9yIHRlc3RzIG9ubHk6IHRo/SBmaXJzdCBzZWNyZXQ=" // like one in 64, it looks like an absolute path
+	newSecret = "a secret that someone has made up"
+)
+
+func fromVariables(variables map[string]string) (quorumlock.Options, error) {
+	variables["QUORUMLOCK_DISCOVER"] = "app-peers:7000"
+	return app.FromEnv(func(name string) string { return variables[name] })
+}
+
+func secretFile(t *testing.T, content string) string {
+	path := filepath.Join(t.TempDir(), "secret")
+	require.NoError(t, os.WriteFile(path, []byte(content), 0o600))
+	return path
+}
+
+func TestSecretsFromTheEnvironment(t *testing.T) {
+	for _, variables := range []map[string]string{
+		{"QUORUMLOCK_SECRET": oldSecret + "," + newSecret + "\n"},
+		{"QUORUMLOCK_SECRET_FILE": secretFile(t, "\uFEFF"+oldSecret+"\r\n"+newSecret+"\r\n")},
+	} {
+		o, err := fromVariables(variables)
+		require.NoError(t, err)
+		require.Equal(t, []string{oldSecret, newSecret}, o.Secrets)
+		require.False(t, o.AllowPlaintext)
+
+		variables["QUORUMLOCK_ALLOW_PLAINTEXT"] = "true"
+		o, err = fromVariables(variables)
+		require.NoError(t, err)
+		require.True(t, o.AllowPlaintext)
+	}
+}
+
+func TestBadSecretsInTheEnvironment(t *testing.T) {
+	missing := filepath.Join(t.TempDir(), "not", "mounted", "here", "secret")
+	for _, c := range []struct{ name, value, want string }{
+		{"QUORUMLOCK_SECRET", " \n", "QUORUMLOCK_SECRET is empty. Make a secret with `openssl rand -base64 32`"},
+		{"QUORUMLOCK_SECRET", oldSecret[:31], "QUORUMLOCK_SECRET has 31 characters"},
+		{"QUORUMLOCK_SECRET", "$(THE_SECRET_OF_THE_PODS_OF_THIS_APP)", "not expanded"},
+		{"QUORUMLOCK_SECRET_FILE", secretFile(t, ""), "of QUORUMLOCK_SECRET_FILE is empty"},
+		{"QUORUMLOCK_SECRET_FILE", secretFile(t, string(make([]byte, 1<<17))), "too large"},
+		{"QUORUMLOCK_SECRET_FILE", missing, missing},
+		{"QUORUMLOCK_SECRET_FILE", oldSecret, "set QUORUMLOCK_SECRET instead"},
+		{"QUORUMLOCK_SECRET_FILE", newSecret, "set QUORUMLOCK_SECRET instead"},
+		{"QUORUMLOCK_ALLOW_PLAINTEXT", "maybe", `QUORUMLOCK_ALLOW_PLAINTEXT: "maybe" must be`},
+		{"QUORUMLOCK_ALLOW_PLAINTEXT", oldSecret, "must be true or false"},
+	} {
+		_, err := fromVariables(map[string]string{c.name: c.value})
+		require.ErrorIs(t, err, quorumlock.ErrOptions)
+		require.ErrorContains(t, err, c.want)
+		require.NotContains(t, err.Error(), oldSecret[:12])
+		require.NotContains(t, err.Error(), newSecret[:12])
+	}
+	_, err := fromVariables(map[string]string{"QUORUMLOCK_SECRET": oldSecret, "QUORUMLOCK_SECRET_FILE": secretFile(t, oldSecret)})
+	require.ErrorContains(t, err, "both set")
+}
+
+func TestAnEmptyVariableDoesNotTurnAuthenticationOff(t *testing.T) {
+	t.Setenv("QUORUMLOCK_DISCOVER", "app-peers:7000")
+	for _, name := range []string{"QUORUMLOCK_SECRET", "QUORUMLOCK_SECRET_FILE"} {
+		t.Run(name, func(t *testing.T) {
+			t.Setenv(name, "")
+			_, err := app.FromEnv(os.Getenv)
+			require.ErrorContains(t, err, name+" is empty")
+		})
+	}
+}

@@ -1,0 +1,100 @@
+package peer
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"net"
+	"strings"
+)
+
+// Auth says how a process and its peers authenticate each other. Two processes connect if they share a secret, or if
+// both have certificates that the other accepts. With the zero Auth, all connections are plaintext.
+type Auth struct {
+	Secrets      []Secret
+	Certificates *Certificates // may be nil
+
+	// AllowPlaintext also permits connections with peers that have neither secrets nor certificates.
+	AllowPlaintext bool
+}
+
+func (a Auth) usesTLS() bool { return len(a.Secrets) > 0 || a.Certificates != nil }
+
+func (a Auth) acceptsPlaintext() bool { return !a.usesTLS() || a.AllowPlaintext }
+
+// triesPlaintextAfter reports whether a dialer tries plaintext after TLS has failed with err. It does so only if the
+// other end seems to have no credentials at all. Two processes with different secrets never connect.
+func (a Auth) triesPlaintextAfter(err error) bool {
+	return a.AllowPlaintext && (errors.Is(err, a.MismatchWithPlaintext()) || MayLackTLS(err))
+}
+
+// ModeOptional is the Mode with AllowPlaintext.
+const ModeOptional = "optional"
+
+// Mode returns the value of Status.PeerAuthentication.
+func (a Auth) Mode() string {
+	switch {
+	case !a.usesTLS():
+		return "none"
+	case a.AllowPlaintext:
+		return ModeOptional
+	case a.Certificates == nil:
+		return "secret"
+	case len(a.Secrets) == 0:
+		return "certificate"
+	}
+	return "secret or certificate"
+}
+
+// The ALPN protocols that a dialer offers tell the other end which credentials it has.
+const (
+	// alpnProtocol selects the certificates. It also prevents another service with a certificate for the same host from
+	// being mistaken for a replica.
+	alpnProtocol = "quorumlock-peer"
+	// alpnSecretPrefix is followed by the ID of a secret.
+	alpnSecretPrefix = "quorumlock-secret-"
+	// alpnOrPlaintext is never selected. It says that the dialer will try plaintext next, so a refusal needs no warning.
+	alpnOrPlaintext = "quorumlock-or-plaintext"
+)
+
+// offer returns the ALPN protocols of a dialer.
+func (a Auth) offer() (protocols []string) {
+	for _, s := range a.Secrets {
+		protocols = append(protocols, s.protocol)
+	}
+	if a.Certificates != nil {
+		protocols = append(protocols, alpnProtocol)
+	}
+	if a.AllowPlaintext {
+		protocols = append(protocols, alpnOrPlaintext)
+	}
+	return protocols
+}
+
+func isSecretProtocol(protocol string) bool { return strings.HasPrefix(protocol, alpnSecretPrefix) }
+
+// secretFor returns the first of the process's secrets that is among the protocols, or nil.
+func (a Auth) secretFor(protocols ...string) *Secret {
+	for i, s := range a.Secrets {
+		for _, protocol := range protocols {
+			if protocol == s.protocol {
+				return &a.Secrets[i]
+			}
+		}
+	}
+	return nil
+}
+
+// peerCertificate returns the certificate by which the peer on conn must be identified. It returns nil if the peer has
+// proved that it knows a secret, or if conn is plaintext. Such a peer may be any replica.
+func peerCertificate(conn net.Conn) *x509.Certificate {
+	secured, ok := conn.(*tls.Conn)
+	if !ok {
+		return nil
+	}
+	state := secured.ConnectionState()
+	if isSecretProtocol(state.NegotiatedProtocol) {
+		return nil
+	}
+	return state.PeerCertificates[0]
+}

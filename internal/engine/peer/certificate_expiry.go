@@ -1,0 +1,63 @@
+package peer
+
+import (
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+)
+
+// limitOfPaths returns the certificate whose expiry ends the last of the valid paths from a leaf to a root. A path ends
+// with the first of its certificates. Roots that lie on no path do not count.
+func limitOfPaths(paths [][]*x509.Certificate) *x509.Certificate {
+	var limits []*x509.Certificate
+	for _, path := range paths {
+		limits = append(limits, slices.MinFunc(path, compareExpiry))
+	}
+	return slices.MaxFunc(limits, compareExpiry)
+}
+
+func compareExpiry(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }
+
+// Validity returns the validity period of the certificate that expires first in the current chain.
+func (c *Certificates) Validity() (notBefore, notAfter time.Time) {
+	first := c.current.Load().firstToExpire
+	return first.NotBefore, first.NotAfter
+}
+
+// expiresSoon reports whether at most a tenth is left of the validity period that limits the chain.
+func (c *credentials) expiresSoon() bool {
+	first := c.firstToExpire
+	return time.Until(first.NotAfter) <= first.NotAfter.Sub(first.NotBefore)/10
+}
+
+// nameOfFirstToExpire returns how messages name the certificate that limits the chain.
+func (c *credentials) nameOfFirstToExpire() string {
+	if c.firstToExpire.Equal(c.cert.Leaf) {
+		return "the TLS certificate of this replica"
+	}
+	return fmt.Sprintf("the certificate of the TLS authority %.200q", c.firstToExpire.Subject)
+}
+
+// ExpiryProblem says that the current chain expires soon or has expired, or returns "".
+func (c *Certificates) ExpiryProblem() string {
+	creds := c.current.Load()
+	if !creds.expiresSoon() {
+		return ""
+	}
+	end, verb := creds.firstToExpire.NotAfter, "expires"
+	if time.Now().After(end) {
+		verb = "expired"
+	}
+	return fmt.Sprintf("%s %s at %s", creds.nameOfFirstToExpire(), verb, end.UTC().Format(time.RFC3339))
+}
+
+// warnIfExpiring logs one warning for credentials that expire soon.
+func (c *Certificates) warnIfExpiring(creds *credentials, logger *slog.Logger) {
+	if c.expiryWarned == creds || !creds.expiresSoon() {
+		return
+	}
+	c.expiryWarned = creds
+	logger.Warn(creds.nameOfFirstToExpire()+" expires soon: peers will reject it after its validity ends", "until", creds.firstToExpire.NotAfter)
+}

@@ -1,0 +1,74 @@
+package secrets
+
+import (
+	"encoding/binary"
+	"strings"
+	"testing"
+	"unicode/utf16"
+
+	"github.com/stretchr/testify/require"
+)
+
+const (
+	first  = "Zm9yIHRlc3RzIG9ubHk6IHRoZSBmaXJzdCBzZWNyZXQ="
+	second = "Zm9yIHRlc3RzIG9ubHk6IGFub3RoZXIgc2VjcmV0ISE="
+)
+
+func asPowerShellSaves(text string) string {
+	b := []byte{0xFF, 0xFE}
+	for _, unit := range utf16.Encode([]rune(text)) {
+		b = binary.LittleEndian.AppendUint16(b, unit)
+	}
+	return string(b)
+}
+
+func TestHowASecretIsSavedChangesNothing(t *testing.T) {
+	for _, text := range []string{
+		first, first + "\n", first + "\r\n", "\uFEFF" + first + "\r\n", " \t" + first + " \n\n", `"` + first + `"` + "\n", asPowerShellSaves(first + "\r\n"),
+	} {
+		all, err := Parse(text)
+		require.NoError(t, err, "%q", text)
+		require.Equal(t, []string{first}, all, "%q", text)
+	}
+}
+
+func TestSeveralSecrets(t *testing.T) {
+	for _, separator := range []string{",", ", ", "\n", "\r\n\r\n", "\n,", ",\n", "\r\n\uFEFF"} {
+		all, err := Parse(first + separator + second + "\n")
+		require.NoError(t, err, "%q", separator)
+		require.Equal(t, []string{first, second}, all, "%q", separator)
+	}
+}
+
+func TestSpacesInsideASecretCount(t *testing.T) {
+	phrase := "a phrase of exactly 32 character"
+	all, err := Parse(phrase)
+	require.NoError(t, err)
+	require.Equal(t, []string{phrase}, all)
+}
+
+func TestRefusals(t *testing.T) {
+	for text, want := range map[string]string{
+		"":                                 "is empty",
+		"\uFEFF\r\n":                       "is empty",
+		`""`:                               "is empty",
+		first + ",":                        "has an empty secret",
+		"," + first:                        "has an empty secret",
+		first[:31] + "\n":                  "has 31 characters: a secret needs at least 32",
+		strings.Repeat("ä", 16):            "has 16 characters",
+		first + "\n" + second[:24]:         "number 2 has 24 characters",
+		strings.Repeat(first+"\n", 9):      "has 9 secrets",
+		first + "\xff":                     "is not text",
+		first + "\x00":                     "is not text",
+		"$(openssl rand -base64 32)":       "not expanded",
+		first + ",$(NEW_SECRET)":           "not expanded",
+		"${" + first[:40] + "}":            "not expanded",
+		"{{ .Values." + first[:40] + " }}": "not expanded",
+		"%" + first[:40] + "%":             "not expanded",
+	} {
+		_, err := Parse(text)
+		require.ErrorContains(t, err, want, "%q", text)
+		require.ErrorContains(t, err, "openssl rand -base64 32")
+		require.NotContains(t, err.Error(), first[:8])
+	}
+}

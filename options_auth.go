@@ -1,0 +1,65 @@
+package quorumlock
+
+import (
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/secrets"
+)
+
+// loadAuth sets o.auth from Secrets, TLS and AllowPlaintext, and reports what is wrong with them.
+func (o *Options) loadAuth(errorf func(string, ...any)) {
+	if o.AllowPlaintext && len(o.Secrets) == 0 && o.TLS == nil {
+		errorf("AllowPlaintext is set without Secrets or TLS. To turn authentication on, set Secrets too. To run without it, remove AllowPlaintext")
+	}
+	o.auth = peer.Auth{Secrets: o.deriveSecrets(errorf), AllowPlaintext: o.AllowPlaintext}
+	o.Secrets = nil // the node needs only the derived keys
+	if err := o.loadTLS(); err != nil {
+		errorf("%w", err)
+	}
+}
+
+func (o *Options) deriveSecrets(errorf func(string, ...any)) (derived []peer.Secret) {
+	for i, text := range o.Secrets {
+		parsed, err := secrets.Parse(text)
+		if err != nil {
+			errorf("Secrets[%d] %w", i, err)
+		}
+		for _, secret := range parsed {
+			s, err := peer.DeriveSecret(secret)
+			if err != nil {
+				errorf("Secrets[%d]: %w", i, err)
+			}
+			derived = append(derived, s)
+		}
+	}
+	if len(derived) > secrets.Max {
+		errorf("Secrets has %d secrets: the limit is %d", len(derived), secrets.Max)
+	}
+	return derived
+}
+
+// loadTLS loads the files named by o.TLS and checks them against this replica's identity, so that Open fails early on a
+// certificate that the other replicas would reject.
+func (o *Options) loadTLS() (err error) {
+	if o.TLS == nil {
+		return nil
+	}
+	files := *o.TLS
+	o.TLS = &files // the caller may modify the original
+	if o.Discover != nil {
+		o.auth.Certificates, err = peer.LoadSharedCertificates(peer.TLSFiles(files))
+		return err
+	}
+	identity := peer.Identity{Cluster: o.Cluster, Replica: o.ReplicaID, Address: o.Address}
+	if o.Join && len(o.Peers) == 0 {
+		identity.Address = "" // a joining replica's address is not in any replica's Members
+	}
+	o.auth.Certificates, err = peer.LoadCertificates(peer.TLSFiles(files), identity)
+	return err
+}
+
+func (o *Options) warnOfPlaintext() {
+	if o.AllowPlaintext {
+		o.Logger.Warn(health.PlaintextWarning)
+	}
+}
