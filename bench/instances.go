@@ -12,12 +12,13 @@ import (
 	"github.com/quorumlock/quorumlock"
 )
 
-// instancesJob measures an application of five processes with the callers inside them, deployed in three ways.
+// instancesJob measures an application of five processes with the callers inside them, deployed in four ways.
 const instancesJob = "instances"
 
 // The systems of this job.
 const (
 	discoverName    = "quorumlock-discover" // with Options.Discover
+	secretName      = "quorumlock-secret"   // with Options.Discover and Options.Secrets
 	peersName       = "quorumlock-peers"    // with Options.Peers
 	sharedRedisName = "redis-shared"        // with a rueidis client each, of one server
 )
@@ -45,6 +46,7 @@ func (b *bench) instances(ctx context.Context) {
 	if b.has(quorumlockName) {
 		add(peersName) // first, so that it is measured idle while the new cluster of Discover grants nothing
 		add(discoverName)
+		add(secretName)
 	}
 	var redis string
 	if b.has(rueidisName) {
@@ -216,6 +218,8 @@ func (rs *rows) instanceFigures() (fs []figure) {
 			}
 			name, what := fmt.Sprintf("instances_%s_%d", kind, r.Callers), fmt.Sprintf("%s pairs/s, %d callers in five processes with Discover", kind, r.Callers)
 			rs.over(&fs, name+"_vs_peers", what+", to Peers", r.key(), "pairs_per_s", key{r.Job, peersName, r.Callers, 0, r.Where}, "pairs_per_s", toPeers)
+			rs.over(&fs, name+"_secret_vs_plaintext", what+" and a secret, to without",
+				key{r.Job, secretName, r.Callers, 0, r.Where}, "pairs_per_s", r.key(), "pairs_per_s", least(0.85))
 			rs.over(&fs, name+"_vs_redis", what+", to one Redis", r.key(), "pairs_per_s", key{r.Job, sharedRedisName, r.Callers, 0, r.Where}, "pairs_per_s", toRedis)
 		default:
 			for _, p := range []string{"p50", "p99"} {

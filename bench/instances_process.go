@@ -17,10 +17,13 @@ type instanceSystem struct{ node *quorumlock.Node }
 func startInstance(o order) (system, error) {
 	addresses := slices.Sorted(maps.Values(o.Members))
 	options := quorumlock.Options{Address: o.Members[o.ID], Dir: o.Dir, Cluster: "bench"}
-	if o.System == discoverName {
-		options.Discover = func(context.Context) ([]string, error) { return slices.Clone(addresses), nil }
-	} else {
+	if o.System == peersName {
 		options.Peers = addresses
+	} else {
+		options.Discover = func(context.Context) ([]string, error) { return slices.Clone(addresses), nil }
+	}
+	if o.System == secretName {
+		options.Secrets = []string{"the secret of a cluster that only measures"}
 	}
 	node, err := quorumlock.Open(options)
 	return instanceSystem{node}, err

@@ -8,7 +8,7 @@
 //	go run ./bench -job mix -rates 9000,18000 -held 100000   many clients, for tuning
 //	go run ./bench -job cold,surge,zones   clients that start together, overload, and replicas 10 ms apart
 //	go run ./bench -job hold,hold-many   clients that only hold locks
-//	go run ./bench -job instances   five processes with Discover, beside Peers and Redis
+//	go run ./bench -job instances   five processes with Discover, with and without a secret, beside Peers and Redis
 //	go run ./bench -job thin      one caller in Python and one in Node, beside redis-py
 //	go run ./bench -job healing   replicas lose their disks and heal, in about two minutes
 //	go run ./bench -job busy-hold   busy holders keep their locks for ten minutes; only if named

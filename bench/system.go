@@ -63,7 +63,7 @@ func startSystem(ctx context.Context, o order) (system, error) {
 	if o.System == clientsName {
 		return startClients(ctx, o)
 	}
-	if o.System == discoverName || o.System == peersName {
+	if o.System == discoverName || o.System == secretName || o.System == peersName {
 		return startInstance(o)
 	}
 	if o.System == tripsName {

@@ -44,7 +44,7 @@ func (b *bench) writeJSON(w io.Writer) error {
 // writeTable writes all that was measured for people to read.
 func (b *bench) writeTable(w io.Writer) {
 	fmt.Fprintln(w)
-	for _, name := range append(slices.Clone(systemNames), discoverName, peersName, sharedRedisName, connectionsName, pythonName, nodeName, redisPyName, "machine", "data") {
+	for _, name := range append(slices.Clone(systemNames), discoverName, secretName, peersName, sharedRedisName, connectionsName, pythonName, nodeName, redisPyName, "machine", "data") {
 		if b.about[name] != "" {
 			fmt.Fprintf(w, "%-17s %s\n", name, b.about[name])
 		}

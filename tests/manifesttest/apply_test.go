@@ -25,6 +25,7 @@ var manifestChanges = []struct {
 }{
 	{"the manifest is applied over the last release", 2, (*deployment).applyOverLastRelease},
 	{"the manifest is applied over the release without a cluster name", 3, (*deployment).applyOverUnnamedRelease},
+	{"a secret is turned on, rotated and turned off", 2, (*deployment).changeSecret},
 	{"the cluster is renamed", 1, (*deployment).rename},
 	{"the released manifest is applied over a Deployment without the library", 3, func(d *deployment) { d.Log(d.applyOverExisting(d.releasedManifest(unnamedRelease))) }},
 	{"the released manifest is applied after a wrong image", 2, func(d *deployment) { d.Log(d.applyAfterWrongImage(d.releasedManifest(unnamedRelease))) }},

@@ -59,7 +59,9 @@ func (d *deployment) usesLibrary() bool { return !strings.Contains(d.image, "/le
 // planned run repeats. After each, the singleton and the scheduled job run again.
 func TestDeploymentInKubernetes(t *testing.T) {
 	d := newDeployment(connect(t), 5, appImage)
+	d.createPeersSecret()
 	d.scenario("start", func() { d.kubectl("apply", "--validate=strict", "-f", exampleDir+"/deployment.yaml") })
+	d.requireAuthentication("secret")
 	for _, replicas := range []int{1, 12, 2, 0, 5} {
 		d.scenario(fmt.Sprint("scale to ", replicas), func() {
 			d.replicas = replicas

@@ -230,6 +230,7 @@ func TestProbesAreAnswered(t *testing.T) {
 			env["QUORUMLOCK_ADDRESS"], env["QUORUMLOCK_LISTEN"] = "127.0.0.1:"+raft, "127.0.0.1:"+raft
 			env["QUORUMLOCK_PEERS"], env["QUORUMLOCK_DIR"] = "127.0.0.1:"+raft+c.others, filepath.Join(t.TempDir(), "data")
 			env["HTTP"], env["CLIENTS"], env["POD_INDEX"] = "127.0.0.1:"+web, "127.0.0.1:0", "0"
+			env["QUORUMLOCK_SECRET"] = strings.Repeat("s", 32)
 			program := exec.Command(binary)
 			program.Stderr = io.Discard
 			for name, value := range env {

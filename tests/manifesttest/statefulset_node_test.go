@@ -42,6 +42,7 @@ func (s statefulSet) correctFirstStart() {
 	manifest, err := os.ReadFile(exampleDir + "/quorumlock.yaml")
 	require.NoError(s, err)
 	s.kubectl("create", "secret", "generic", "app-operator", "--from-literal=token=secret")
+	s.createPeersSecret()
 	require.NoError(s, s.try(strings.Replace(string(manifest), "cpu: 100m", "cpu: 1000", 1), "apply", "--validate=strict", "-f", "-"))
 	s.await("no pod can be scheduled", func() bool { pods, _ := s.pods(); return unschedulable(pods) == 5 })
 	s.await("the workers are ready", func() bool { _, ready := s.podsOf("worker"); return ready == 2 })
@@ -58,6 +59,7 @@ func (s statefulSet) correctFirstStart() {
 	})
 	s.shell(".", s.recipe("The first start")[0])
 	s.settle()
+	s.requireAuthentication("secret")
 	for _, p := range workers {
 		s.await("the worker has connected", func() bool { return status(p, "worker", "/ready") == http.StatusOK })
 	}

@@ -46,6 +46,7 @@ func TestTutorialInKubernetes(t *testing.T) {
 
 	pods, ready := c.pods()
 	require.Equal(t, 5, ready)
+	c.requireAuthentication("secret")
 	for _, p := range pods {
 		require.Zero(t, p.Status.ContainerStatuses[0].RestartCount)
 	}

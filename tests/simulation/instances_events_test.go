@@ -59,6 +59,10 @@ func (w *fleet) happen(e Event) {
 		w.cutAllOff(d, pods)
 	case changedAddress:
 		w.changeAddresses(d, pods)
+	case newCredentials:
+		w.changeCredentials(d, pods)
+	case wrongSecret:
+		w.deployWrongSecret(d, pods)
 	case wrongList:
 		w.misleadPods(e, d, pick(d, some, some, pods))
 	case forcedDelete:

@@ -35,6 +35,8 @@ type fleet struct {
 	listings []listing // oldest first
 	troubles []*listTrouble
 
+	credentials credentials // for later pods
+
 	firstServed map[string]moment // by cluster ID; only pollHealth uses it
 }
 
@@ -56,6 +58,7 @@ type pod struct {
 
 	staysListed  bool // it runs with that option
 	netNamespace uint64
+	credentials  credentials
 
 	mayFound    bool     // it runs without Join
 	isOperators bool     // an operator has started it, and seen to its list
@@ -120,7 +123,8 @@ func (w *fleet) startEvents() {
 }
 
 func newFleet(ctx context.Context, h *History, dir string, network *simnet.Network) *fleet {
-	return &fleet{world: &world{Plan: h.Plan, dir: dir, start: h.Start, ctx: ctx, history: h}, net: network, listings: []listing{{}}, firstServed: make(map[string]moment)}
+	return &fleet{world: &world{Plan: h.Plan, dir: dir, start: h.Start, ctx: ctx, history: h}, net: network, listings: []listing{{}}, firstServed: make(map[string]moment),
+		credentials: h.Plan.firstCredentials()}
 }
 
 // closeAll ends all processes, and waits for the fleet's goroutines. cancel is that of its context.
@@ -154,6 +158,7 @@ func (w *fleet) scheduleOn(d dice, host *simnet.Host) *pod {
 	w.note(func() {
 		w.created++
 		id = w.created
+		p.credentials = w.credentials
 	})
 	p.process = w.addProcess(kindInstance, uint64(id))
 	p.address, p.dir = netip.AddrPortFrom(p.host.IP(), 7000).String(), filepath.Join(w.dir, p.name)
@@ -193,7 +198,8 @@ func inParallel(d dice, pods []*pod, do func(dice, *pod)) {
 func (w *fleet) startInstance(p *pod) {
 	l := w.newLife(p.process)
 	o := quorumlock.Options{Discover: w.discoverFor(p, l.dice.fork()), Dir: p.dir, Owner: l.Name, Zone: p.zone, Groups: w.Groups,
-		ElectionTimeout: w.Election, SessionTTL: w.TTL, Join: !p.mayFound, StaysListed: p.staysListed}
+		ElectionTimeout: w.Election, SessionTTL: w.TTL, Join: !p.mayFound, StaysListed: p.staysListed,
+		Secrets: p.credentials.secrets, AllowPlaintext: p.credentials.allowPlaintext}
 	o.Logger = slog.New(slog.NewTextHandler(logWriter{w.world, l.Name + " " + p.address}, &slog.HandlerOptions{Level: logLevel(), ReplaceAttr: withoutTime}))
 	probe.Install(&o, &lab.Hardware{Listen: p.host.Listen, Dial: p.host.Dial, Lookup: p.host.Lookup, Disk: p.disk})
 	probe.SetOpener(&o, func(c engine.Config, machines []raft.StateMachine, events raft.Events) (raft.Host, raft.Identity, error) {

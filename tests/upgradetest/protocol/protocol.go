@@ -16,6 +16,14 @@ type Replica struct {
 	TTL             time.Duration
 	SnapshotEntries uint64 // 0 for the default
 	ClientAddress   string // where it serves clients, if its release can
+	Auth            Auth
+}
+
+// An Auth says how a process authenticates its peers. No release has Secrets or AllowPlaintext yet.
+type Auth struct {
+	Secrets        []string
+	TLSDir         string // has tls.crt, tls.key and ca.crt
+	AllowPlaintext bool
 }
 
 // A Client configures a process without a replica.

@@ -42,6 +42,9 @@ var usePeers func(*quorumlock.Options, []string)
 // useDiscover is set by discover.go, which is left out for releases without Options.Discover.
 var useDiscover func(options *quorumlock.Options, listFile string)
 
+// useSecrets is set by secrets.go, which is left out for releases without Options.Secrets.
+var useSecrets func(*quorumlock.Options, protocol.Auth)
+
 func (d *Driver) Open(r protocol.Replica, _ *protocol.None) (err error) {
 	options := quorumlock.Options{
 		ReplicaID: r.ID, Address: r.Address, Listen: r.Listen, Members: r.Members, Join: len(r.Members) == 0,
@@ -53,6 +56,12 @@ func (d *Driver) Open(r protocol.Replica, _ *protocol.None) (err error) {
 	}
 	if r.ListFile != "" {
 		useDiscover(&options, r.ListFile)
+	}
+	if dir := r.Auth.TLSDir; dir != "" {
+		options.TLS = &quorumlock.TLSFiles{Cert: dir + "/tls.crt", Key: dir + "/tls.key", CA: dir + "/ca.crt"}
+	}
+	if len(r.Auth.Secrets) > 0 || r.Auth.AllowPlaintext {
+		useSecrets(&options, r.Auth)
 	}
 	d.node, err = open(r, options)
 	return err

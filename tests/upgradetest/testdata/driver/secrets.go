@@ -1,0 +1,12 @@
+package main
+
+import (
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/tests/upgradetest/protocol"
+)
+
+func init() {
+	useSecrets = func(options *quorumlock.Options, auth protocol.Auth) {
+		options.Secrets, options.AllowPlaintext = auth.Secrets, auth.AllowPlaintext
+	}
+}
