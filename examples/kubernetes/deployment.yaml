@@ -25,7 +25,7 @@ spec:
   ports:
     - {name: http, port: 80, targetPort: http}
 ---
-# Without TLS, whoever reaches the peers' port can take any lock.
+# Only the pods need the peers' port. Without a secret, whoever reaches it can take any lock.
 # This also blocks the tunnel port of a service mesh. Read docs/MESHES.md before you open that port.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -105,6 +105,12 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             # A rolling update cannot change the name. If your pods already run without this variable, leave it out.
             - {name: QUORUMLOCK_CLUSTER, value: app.$(NAMESPACE)}
+            # Create this Secret before the first start. If your pods already run without it, follow docs/SECURITY.md.
+            # Without the Secret, the peer port has no authentication. So remove "optional" here once the Secret exists.
+            - name: QUORUMLOCK_SECRET
+              valueFrom: {secretKeyRef: {name: app-peers, key: secret, optional: true}}
+            - name: QUORUMLOCK_ALLOW_PLAINTEXT # this key exists only while you turn the secret on or off
+              valueFrom: {secretKeyRef: {name: app-peers, key: allow-plaintext, optional: true}}
             - name: QUORUMLOCK_ZONE # optional; empty before Kubernetes 1.35, where pods have no such label
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             # The library does not read the next two. They are for the tutorial's service and examples/kubernetes.

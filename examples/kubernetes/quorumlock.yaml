@@ -44,7 +44,7 @@ spec:
     matchExpressions: # further pods do not vote
       - {key: apps.kubernetes.io/pod-index, operator: In, values: ["0", "1", "2", "3", "4"]}
 ---
-# Without TLS, whoever reaches the replicas' port can pose as one.
+# Without a secret, whoever reaches the replicas' port can pose as one.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -124,6 +124,12 @@ spec:
               value: >-
                 app-0.app-replicas:7000, app-1.app-replicas:7000, app-2.app-replicas:7000,
                 app-3.app-replicas:7000, app-4.app-replicas:7000
+            # Create this Secret before the first start. If your pods already run without it, follow docs/SECURITY.md.
+            # Without the Secret, the peer port has no authentication. So remove "optional" here once the Secret exists.
+            - name: QUORUMLOCK_SECRET
+              valueFrom: {secretKeyRef: {name: app-peers, key: secret, optional: true}}
+            - name: QUORUMLOCK_ALLOW_PLAINTEXT # this key exists only while you turn the secret on or off
+              valueFrom: {secretKeyRef: {name: app-peers, key: allow-plaintext, optional: true}}
             - name: QUORUMLOCK_ZONE # from Kubernetes 1.35 on; before, the pod has no such label and this is empty
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - {name: QUORUMLOCK_OWNER, value: "$(POD_NAME)"}

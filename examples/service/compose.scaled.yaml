@@ -1,6 +1,8 @@
 # One service with any number of identical containers, on one machine:
 #
-#   export COMPOSE_FILE=examples/service/compose.scaled.yaml
+#   cd examples/service
+#   echo "QUORUMLOCK_SECRET=$(openssl rand -base64 32)" >.env
+#   export COMPOSE_FILE=compose.scaled.yaml
 #   docker compose up --build --detach
 #   curl --retry 20 --retry-all-errors -X POST "http://$(docker compose port app 8080)/invoices/4711/pay"
 #   docker compose up --detach --scale app=5
@@ -25,6 +27,7 @@ services:
     stop_grace_period: 30s # app.Serve may take about 25
     environment:
       QUORUMLOCK_DISCOVER: app:7000
+      QUORUMLOCK_SECRET: ${QUORUMLOCK_SECRET:?put a secret from openssl rand -base64 32 into examples/service/.env}
       QUORUMLOCK_DIR: /quorumlock # the image has no /tmp. Use no named volume, which the containers would share
       HTTP: ":8080"
       LEDGER: /ledger/ledger.db

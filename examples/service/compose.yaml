@@ -1,10 +1,11 @@
 # Five replicas of the service on one machine, each in a container of its own:
 #
+#   echo "QUORUMLOCK_SECRET=$(openssl rand -base64 32)" >examples/service/.env
 #   docker compose -f examples/service/compose.yaml up --build
 #
 # The first start needs all five. Then any two containers may be killed, and one that restarts with an empty volume heals.
 # On five machines, give each one service of this file, and change four things: publish port 7000, put the machines' names
-# into QUORUMLOCK_PEERS and QUORUMLOCK_ADDRESS, and set LEDGER to a PostgreSQL URL.
+# into QUORUMLOCK_PEERS and QUORUMLOCK_ADDRESS, and set LEDGER to a PostgreSQL URL. Copy the same .env to all machines.
 name: quorumlock-service
 
 x-replica: &replica
@@ -16,6 +17,7 @@ x-environment: &environment
   QUORUMLOCK_PEERS: app-1:7000,app-2:7000,app-3:7000,app-4:7000,app-5:7000
   QUORUMLOCK_LISTEN: ":7000"
   QUORUMLOCK_DIR: /data/quorumlock
+  QUORUMLOCK_SECRET: ${QUORUMLOCK_SECRET:?put a secret from openssl rand -base64 32 into examples/service/.env}
   OPERATOR_TOKEN: ${OPERATOR_TOKEN:-} # from your shell: it allows backups and membership changes
   HTTP: ":8080"
   LEDGER: /ledger/ledger.db

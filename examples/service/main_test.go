@@ -123,7 +123,7 @@ func TestDeployments(t *testing.T) {
 	}
 	environments := map[string][]map[string]string{"compose.yaml": nil, "nomad.hcl": nil}
 	for _, s := range compose.Services {
-		environments["compose.yaml"] = append(environments["compose.yaml"], s.Environment)
+		environments["compose.yaml"] = append(environments["compose.yaml"], withSecret(t, s.Environment))
 	}
 	for i := range 5 {
 		env := make(map[string]string)
@@ -147,6 +147,13 @@ func TestDeployments(t *testing.T) {
 	}
 }
 
+// withSecret fills in the secret, which a Compose file must require from its surroundings.
+func withSecret(t *testing.T, env map[string]string) map[string]string {
+	require.Regexp(t, `^\$\{QUORUMLOCK_SECRET:\?[^}]+\}$`, env["QUORUMLOCK_SECRET"])
+	env["QUORUMLOCK_SECRET"] = strings.Repeat("s", 32)
+	return env
+}
+
 // The containers of the scaled service discover its own name, and share only the ledger.
 func TestScaledComposeService(t *testing.T) {
 	var compose struct {
@@ -158,8 +165,10 @@ func TestScaledComposeService(t *testing.T) {
 	require.NoError(t, yaml.Unmarshal(must(os.ReadFile("compose.scaled.yaml")), &compose))
 	require.Len(t, compose.Services, 1)
 	for name, s := range compose.Services {
-		o, err := app.FromEnv(func(variable string) string { return s.Environment[variable] })
+		env := withSecret(t, s.Environment)
+		o, err := app.FromEnv(func(variable string) string { return env[variable] })
 		require.NoError(t, err)
+		require.Len(t, o.Secrets, 1)
 		require.Equal(t, name+":7000", s.Environment["QUORUMLOCK_DISCOVER"])
 		require.NotEmpty(t, o.Dir)
 		shared := path.Dir(s.Environment["LEDGER"])
