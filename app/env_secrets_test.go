@@ -30,7 +30,7 @@ func secretFile(t *testing.T, content string) string {
 func TestSecretsFromTheEnvironment(t *testing.T) {
 	for _, variables := range []map[string]string{
 		{"QUORUMLOCK_SECRET": oldSecret + "," + newSecret + "\n"},
-		{"QUORUMLOCK_SECRET_FILE": secretFile(t, "\uFEFF"+oldSecret+"\r\n"+newSecret+"\r\n")},
+		{"QUORUMLOCK_SECRET_FILE": secretFile(t, "\uFEFF"+oldSecret+", "+newSecret+"\r\n")},
 	} {
 		o, err := fromVariables(variables)
 		require.NoError(t, err)

@@ -8,7 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// This file reports listed instances that have other credentials. No founding or grant depends on it.
+// This file reports listed instances that have other credentials. No founding or grant depends on this file.
 
 // authWarningLocked names a listed instance whose Secrets or TLS do not match those of this one, or returns "".
 func (in *Instance) authWarningLocked() string {

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -46,21 +47,17 @@ func (r Report) NextStep() string {
 }
 
 func (r Report) stepForCause() string {
-	for _, voter := range r.Replicas { // a restart would not help
-		if m := peer.MismatchOf(voter.Err); m != 0 && !voter.Reachable && r.Cause != Stopped {
-			return AdviceFor(m) + "."
-		}
-	}
 	switch d := r.deployment; r.Cause {
 	case None, Joining, NotAdded:
 		return ""
 	case Stopped:
 		return stepAfterFailure(d, r.err)
 	case VotersMissing:
+		step := cmp.Or(r.stepForOtherCredentials(), stepForMissingVoters(d))
 		if r.Level == locktype.HealthCritical {
-			return "Do not restart or update a reachable voter now. " + stepForMissingVoters(d)
+			return "Do not restart or update a reachable voter now. " + step
 		}
-		return stepForMissingVoters(d)
+		return step
 	case GracePeriod:
 		return "Wait: locks are granted when the grace period ends. A restart would only prolong it."
 	case DiskStalled:
@@ -77,8 +74,20 @@ func (r Report) stepForCause() string {
 	return r.stepWithoutQuorum()
 }
 
+// stepForOtherCredentials returns the step for a voter that runs with other credentials, or "" if there is none.
+func (r Report) stepForOtherCredentials() string {
+	for _, voter := range r.Replicas {
+		if m := peer.MismatchOf(voter.Err); m != 0 && !voter.Reachable {
+			return AdviceFor(m) + "."
+		}
+	}
+	return ""
+}
+
 func (r Report) stepWithoutQuorum() string {
 	switch {
+	case r.deployment != raft.WithDiscover && r.stepForOtherCredentials() != "": // an instance has that step in its summary
+		return r.stepForOtherCredentials()
 	case r.Level == locktype.HealthStarting:
 		return "Wait: instances find each other within seconds, or half a minute behind a DNS cache."
 	case r.deployment == raft.AsClient:

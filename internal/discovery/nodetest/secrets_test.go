@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -163,6 +164,10 @@ func TestAWrongSecretStopsTheRollout(t *testing.T) {
 						return n != wrong && s.Groups[0].Leader == s.ReplicaID
 					})
 					require.Contains(t, old[leader].Warnings(), c.oldSays)
+					if name == "Peers" {
+						_, report := (*node.Node)(old[leader].Node).Diagnose()
+						require.Contains(t, report.NextStep(), "Do not restart or update a reachable voter now. Give all processes the same")
+					}
 					requireHeld()
 
 					d.Configure = c.old
@@ -233,6 +238,52 @@ func TestAnotherSecretBlocksABootstrap(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Replicas 1 and 2 lose their disks after the cluster has grown and replaced replica 3. Only the dials of the newer
+// members show that a cluster exists.
+func TestARefusedDialerBlocksABootstrap(t *testing.T) {
+	testenv.SkipSlow(t)
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Members(3))
+		d.Configure = withSecrets(secretA)
+		wiped := d.Up().Nodes[:2]
+		add := func() {
+			n := d.Add(1)[0]
+			require.NoError(t, wiped[0].Admin().AddReplica(testenv.Within(t, time.Minute), n.ID(), n.Address))
+			require.NoError(t, n.Ready(testenv.Within(t, time.Minute)))
+			d.Settle()
+		}
+		add()
+		add()
+		wiped[0].Remove(testenv.Within(t, time.Minute), 3)
+		d.Nodes[2].Stop()
+		add()
+		requireHeld := holdStrict(d.Nodes[3])
+		d.Configure = withSecrets(secretB)
+		for _, n := range wiped {
+			n.Wipe()
+		}
+		d.Start(wiped...)
+		requireProbeFails(wiped[0], 2*time.Minute)
+		requireHeld()
+	})
+}
+
+func TestARefusingPodBlocksABootstrapAfterItLeavesTheList(t *testing.T) {
+	testenv.SkipSlow(t)
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(3))
+		d.Configure = withSecrets(secretA)
+		old := d.Up().Running()
+		d.Configure = withSecrets(secretB)
+		wrong := d.Add(1)[0]
+		time.Sleep(5 * time.Second)
+		d.List.Change(func([]string) []string { return []string{wrong.Address} })
+		require.Contains(t, requireProbeFails(wrong, 2*time.Minute), "is running with other credentials, and has left the discovery list")
+		d.Crash(old...)
+		requireProbePasses(wrong, 20*time.Second)
+	})
 }
 
 // A recording collects the bytes that several goroutines write.

@@ -8,6 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
 // A Founding is the decision whether to propose a cluster. The zero value means that no founding falls to this instance.
@@ -83,7 +84,23 @@ func omission(s *state.State, now state.Time, members list.Sightings) string {
 		return health.Advise(r.Name()+" is running, but is missing from the discovery list",
 			health.ListAdvice+". If that instance belongs to another deployment, give each deployment its own Options.Cluster")
 	}
+	if address := unlistedWithOtherCredentials(s); address != "" { // rule 1, for a process that cannot send a report
+		return health.Advise(s.NameOf(address)+" is running with other credentials, and has left the discovery list",
+			"If that process belongs to this deployment, correct the secret and the list. Otherwise restart this instance")
+	}
 	return cmp.Or(s.Promises.Obstacle(s.List, s.NameOf), members.Obstacle(s.List, s.NameOf)) // rule 2
+}
+
+// unlistedWithOtherCredentials returns the lowest address that has left the list, and whose process refuses this
+// instance because their Secrets or TLS differ. It returns "" if there is none.
+func unlistedWithOtherCredentials(s *state.State) (found string) {
+	for address, p := range s.Peers {
+		hasLeft := s.List.WasNamed(address) && !s.List.Has(address)
+		if hasLeft && peer.MismatchOf(p.Err) != 0 && (found == "" || address < found) {
+			found = address
+		}
+	}
+	return found
 }
 
 // Refusal applies rule 3 at an instance that gets a proposal. It says why the instance must refuse, or returns "".

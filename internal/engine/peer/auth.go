@@ -23,9 +23,21 @@ func (a Auth) usesTLS() bool { return len(a.Secrets) > 0 || a.Certificates != ni
 func (a Auth) acceptsPlaintext() bool { return !a.usesTLS() || a.AllowPlaintext }
 
 // triesPlaintextAfter reports whether a dialer tries plaintext after TLS has failed with err. It does so only if the
-// other end seems to have no credentials at all. Two processes with different secrets never connect.
+// other end seems to have no credentials at all.
 func (a Auth) triesPlaintextAfter(err error) bool {
-	return a.AllowPlaintext && (errors.Is(err, a.MismatchWithPlaintext()) || MayLackTLS(err))
+	return a.AllowPlaintext && (errors.Is(err, a.mismatchWithPlaintext()) || MayLackTLS(err))
+}
+
+// errNeedlessPlaintext makes the dialer try again, with TLS.
+var errNeedlessPlaintext = errors.New("peer: the dialer has fallen back to plaintext, although both ends have credentials")
+
+// checkPlaintext refuses a plaintext connection from a peer that prefers TLS, if this process has credentials too. Such
+// a dialer has mistaken a broken connection for a peer without TLS, and its secret may be another.
+func (a Auth) checkPlaintext(conn net.Conn, peerPrefersTLS bool) error {
+	if _, isSecured := conn.(*tls.Conn); !isSecured && peerPrefersTLS && a.usesTLS() {
+		return errNeedlessPlaintext
+	}
+	return nil
 }
 
 // ModeOptional is the Mode with AllowPlaintext.

@@ -46,26 +46,24 @@ func (m Mismatch) Error() string {
 
 func (m Mismatch) Unwrap() error { return errTLSAuth }
 
-// ConcernsSecrets reports whether at least one end has secrets.
-func (m Mismatch) ConcernsSecrets() bool {
-	return m == SecretsOnlyHere || m == SecretsOnlyThere || m == SecretsDiffer
-}
-
-// MismatchWithPlaintext returns how a process with TLS or secrets differs from one that has neither.
-func (a Auth) MismatchWithPlaintext() Mismatch {
+// mismatchWithPlaintext returns how a process with TLS or secrets differs from one that has neither.
+func (a Auth) mismatchWithPlaintext() Mismatch {
 	if len(a.Secrets) > 0 {
 		return SecretsOnlyHere
 	}
 	return TLSOnlyHere
 }
 
-// mismatchWithOffer returns how this process differs from a dialer that offers none of its credentials.
+// mismatchWithOffer returns how this process differs from a dialer that offers none of its credentials. It returns 0 if
+// the dialer is not a process of this library.
 func (a Auth) mismatchWithOffer(protocols []string) Mismatch {
 	switch offersSecret := slices.ContainsFunc(protocols, isSecretProtocol); {
 	case offersSecret && len(a.Secrets) > 0:
 		return SecretsDiffer
 	case offersSecret:
 		return SecretsOnlyThere
+	case !slices.Contains(protocols, alpnProtocol):
+		return 0
 	case len(a.Secrets) > 0:
 		return SecretsOnlyHere
 	}
@@ -113,8 +111,24 @@ type refusedDialer struct {
 	at       time.Time
 }
 
+// recordOtherSecret notes the time if a connection in either direction has failed with a mismatch of secrets.
+func (t *Transport) recordOtherSecret(err error) {
+	switch MismatchOf(err) {
+	case SecretsOnlyHere, SecretsOnlyThere, SecretsDiffer:
+		t.otherSecretAt.Store(new(time.Now()))
+	}
+}
+
+// MetOtherSecret reports whether a connection has recently failed because only one end had a secret, or the secrets
+// differed. The process at the other end may be part of a running cluster.
+func (t *Transport) MetOtherSecret(within time.Duration) bool {
+	at := t.otherSecretAt.Load()
+	return at != nil && time.Since(*at) < within
+}
+
 // recordMismatch remembers an inbound connection if err is a Mismatch.
 func (t *Transport) recordMismatch(raw net.Conn, err error) {
+	t.recordOtherSecret(err)
 	if m := MismatchOf(err); m != 0 {
 		t.refusedDialer.Store(&refusedDialer{m, hostOf(raw.RemoteAddr().String()), time.Now()})
 	}

@@ -102,11 +102,12 @@ func (r dialRace[T]) runAttempt(ctx context.Context, t *Transport, e *endpoint, 
 	a = r.connect(attemptCtx, t, target, connectTimeout)
 	if t.cfg.Auth.triesPlaintextAfter(a.err) && attemptCtx.Err() == nil {
 		r.skipTLS = true
-		// If the other end refuses plaintext, it does have TLS, and the first connection merely broke.
+		// If the other end refuses plaintext, it does have credentials, and the first connection merely broke.
 		if plain := r.connect(attemptCtx, t, target, connectTimeout); MismatchOf(plain.err) == 0 {
 			a = plain
 		}
 	}
+	t.recordOtherSecret(a.err)
 	if a.err == nil {
 		e.succeeded(target)
 	}

@@ -79,6 +79,9 @@ func (t *Transport) checkHello(ctx context.Context, conn net.Conn, payload []byt
 		return &Rejection{Code: code, By: self.Replica, Text: fmt.Sprintf(format, args...), Members: self.Members, Bootstrapped: t.bootstrapped()}
 	}
 	h, version, err := decodeHello(payload)
+	if err == nil {
+		err = t.cfg.Auth.checkPlaintext(conn, h.prefersTLS)
+	}
 	switch {
 	case version != protocolVersion:
 		return h, reject(CodeProtocolMismatch, "protocol version %d, not %d", version, protocolVersion)
@@ -181,6 +184,7 @@ func (t *Transport) encodeHello(ctx context.Context, to uint64, dialed string) (
 	}
 	h := hello{Identity: t.cfg.Self, to: to, dialedAddr: dialed, supportsControlFrames: true, readsCompactEncoding: true}
 	h.Bootstrapped = t.bootstrapped()
+	h.prefersTLS = t.cfg.Auth.AllowPlaintext
 	t.cfg.Store.fillHello(&h, t.SinceContact)
 	return h.encode(), nil
 }

@@ -76,6 +76,7 @@ type hello struct {
 	dialedAddr            string // the address that the sender dialed, or ""
 	supportsControlFrames bool   // the sender supports kindKeepalive and kindAck
 	readsCompactEncoding  bool   // the sender can decode the compact encoding of Raft messages
+	prefersTLS            bool   // the sender has Auth.AllowPlaintext
 
 	// The receiver sets these fields in Transport.classifySender.
 	clusterRelation clusterRelation // which cluster the sender is in: the receiver's, another, or undetermined
@@ -227,6 +228,7 @@ const (
 	partDialedAddr            = 4
 	partSupportsControlFrames = 5 // a flag, without content
 	partReadsCompactEncoding  = 6 // a flag, without content
+	partPrefersTLS            = 7 // a flag, without content
 )
 
 func (h *hello) appendParts(b []byte) []byte {
@@ -258,6 +260,9 @@ func (h *hello) appendParts(b []byte) []byte {
 	if h.readsCompactEncoding {
 		part(partReadsCompactEncoding, nil)
 	}
+	if h.prefersTLS {
+		part(partPrefersTLS, nil)
+	}
 	return b
 }
 
@@ -284,6 +289,8 @@ func (h *hello) decodeParts(r *reader) {
 			h.supportsControlFrames = true
 		case partReadsCompactEncoding:
 			h.readsCompactEncoding = true
+		case partPrefersTLS:
+			h.prefersTLS = true
 		case partPeerBoots:
 			for i := range h.peerDisks {
 				h.peerDisks[i].boot = Boot{part.uint64(), part.uint64()}

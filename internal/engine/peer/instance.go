@@ -15,7 +15,8 @@ import (
 // An instanceHello is the handshake message of both ends of a Stream between instances.
 type instanceHello struct {
 	Cluster         string        `json:"cluster"`
-	ElectionTimeout time.Duration `json:"election_timeout"` // determines the interval of keepalives
+	ElectionTimeout time.Duration `json:"election_timeout"`      // determines the interval of keepalives
+	PrefersTLS      bool          `json:"prefers_tls,omitempty"` // the sender has Auth.AllowPlaintext
 }
 
 // DialInstance opens a stream to the instance at addr, whose Config.InstanceStream receives the other end.
@@ -60,7 +61,8 @@ func (t *Transport) serveInstance(raw net.Conn, first firstFrame) {
 }
 
 func (t *Transport) encodeInstanceHello() []byte {
-	payload, _ := json.Marshal(instanceHello{t.cfg.Self.Cluster, t.cfg.Self.ElectionTimeout}) // cannot fail for this type
+	h := instanceHello{Cluster: t.cfg.Self.Cluster, ElectionTimeout: t.cfg.Self.ElectionTimeout, PrefersTLS: t.cfg.Auth.AllowPlaintext}
+	payload, _ := json.Marshal(h) // cannot fail for this type
 	return payload
 }
 
@@ -68,6 +70,9 @@ func (t *Transport) encodeInstanceHello() []byte {
 func (t *Transport) checkInstanceHello(conn net.Conn, payload []byte) (h instanceHello, err error) {
 	if json.Unmarshal(payload, &h) != nil {
 		return h, errBadProtocol
+	}
+	if err := t.cfg.Auth.checkPlaintext(conn, h.PrefersTLS); err != nil {
+		return h, err
 	}
 	if err := t.verifyPeerCert(conn, 0 /* replica */); err != nil {
 		return h, &Rejection{Code: CodeBadCertificate, Text: err.Error()}

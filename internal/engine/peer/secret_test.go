@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"context"
 	"crypto/ed25519"
 	"crypto/tls"
 	"encoding/hex"
@@ -8,6 +9,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -115,6 +117,27 @@ func TestWhoConnects(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A broken connection looks like a replica of an earlier release without TLS.
+func TestABrokenConnectionDoesNotJoinDifferentSecrets(t *testing.T) {
+	other := setup{id: Identity{Replica: 2}, secrets: secretsNamed(t, "b"), allowPlaintext: true}.start(t)
+	var dials atomic.Int32
+	breakEveryOther := func(ctx context.Context, addr string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+		if err == nil && dials.Add(1)%2 == 1 {
+			conn = deafConn{conn}
+		}
+		return conn, err
+	}
+	dialer := setup{id: Identity{Replica: 1}, secrets: secretsNamed(t, "a"), allowPlaintext: true, dial: breakEveryOther}.start(t)
+	_, err := dialer.dial(t, 2, other)
+	require.Error(t, err)
+	require.EqualValues(t, 2, dials.Load(), "it must have tried plaintext")
+	require.Empty(t, other.book.Addresses())
+
+	_, err = other.checkInstanceHello(deafConn{}, dialer.encodeInstanceHello())
+	require.ErrorIs(t, err, errNeedlessPlaintext)
 }
 
 // The ID of a secret travels in clear, so anyone may know it.

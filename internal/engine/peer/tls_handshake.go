@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -70,7 +71,7 @@ func (a Auth) dialTLS(ctx context.Context, raw net.Conn, verifyLeaf func(*x509.C
 	case err == nil:
 		return conn, nil
 	case errors.As(err, new(tls.RecordHeaderError)): // the answer is not TLS
-		return nil, a.MismatchWithPlaintext()
+		return nil, a.mismatchWithPlaintext()
 	case isNoCommonProtocol(err) && len(a.Secrets) > 0:
 		return nil, SecretsDiffer
 	case isNoCommonProtocol(err):
@@ -103,6 +104,8 @@ func (t *Transport) accept(ctx context.Context, raw net.Conn) (net.Conn, error) 
 		return nil, t.refuseTLS(ctx, conn)
 	case auth.acceptsPlaintext():
 		return conn, nil
+	case first[0] != magic0: // such as a health check that sends HTTP
+		return nil, errBadProtocol
 	}
 	return nil, t.refusePlaintext(raw)
 }
@@ -141,7 +144,7 @@ func (a Auth) acceptTLS(ctx context.Context, raw net.Conn) (net.Conn, error) {
 
 // refusePlaintext tells a plaintext dialer which option it lacks.
 func (t *Transport) refusePlaintext(raw net.Conn) error {
-	mismatch := t.cfg.Auth.MismatchWithPlaintext()
+	mismatch := t.cfg.Auth.mismatchWithPlaintext()
 	rejection := &Rejection{Code: CodeBadCertificate, Text: dialerLacksSecret}
 	if mismatch == TLSOnlyHere {
 		rejection = &Rejection{Code: CodeBadCertificate, By: t.cfg.Self.Replica, Text: dialerLacksTLS}
@@ -163,7 +166,7 @@ func (t *Transport) refuseTLS(ctx context.Context, raw net.Conn) error {
 	if slices.Contains(offered, alpnOrPlaintext) {
 		return errWillUsePlaintext
 	}
-	return t.cfg.Auth.mismatchWithOffer(offered)
+	return cmp.Or(t.cfg.Auth.mismatchWithOffer(offered), TLSOnlyThere)
 }
 
 // A peekedConn returns bytes that were already read from its connection, and then the rest.

@@ -104,6 +104,7 @@ type Transport struct {
 	failures      *failureTracker
 	shared        atomic.Pointer[sharedListener] // receives the connections of replicas; see Share
 	refusedDialer atomic.Pointer[refusedDialer]  // the latest, or nil
+	otherSecretAt atomic.Pointer[time.Time]      // see MetOtherSecret
 
 	mu                  sync.Mutex
 	raftMessagesAllowed bool // set by Open

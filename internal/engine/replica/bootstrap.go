@@ -27,7 +27,7 @@ type bootstrap struct {
 	others func() []uint64 // see Replica.otherInitialMembers
 	wait   time.Duration   // for missing initial members
 
-	meetsOtherSecret func() bool // see Replica.meetsOtherSecret
+	metOtherSecret func(within time.Duration) bool // see peer.Transport.MetOtherSecret
 
 	mu                    *sync.Mutex // the replica's
 	participating         bool
@@ -144,21 +144,10 @@ func (b *bootstrap) recentlyRejectedByUnverifiedPeer() bool {
 	return time.Since(b.unverifiedRejectionAt) < b.conflictTTL()
 }
 
-// meetsOtherSecret reports whether a peer has responded, but has no secret in common with this replica. That peer is not
-// missing, and may be part of a running cluster.
-func (r *Replica) meetsOtherSecret() bool {
-	for _, err := range r.peers.Unreachable() {
-		if peer.MismatchOf(err).ConcernsSecrets() {
-			return true
-		}
-	}
-	return false
-}
-
 // mayParticipate reports whether this initial member may start participating. It has been listening for waited.
 func (b *bootstrap) mayParticipate(waited time.Duration) bool {
 	others := b.others()
-	clusterMayExist := b.recentlyRejectedByUnverifiedPeer() || b.meetsOtherSecret()
+	clusterMayExist := b.recentlyRejectedByUnverifiedPeer() || b.metOtherSecret(b.conflictTTL())
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	agree := 1

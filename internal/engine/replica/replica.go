@@ -127,7 +127,7 @@ func newReplica(cfg Config, dir *datadir.Dir, machines []raft.StateMachine, ev r
 		leaveNoticeEpochs: make(map[uint64]uint64),
 		loggedRejections:  make(map[string]bool),
 	}
-	r.bootstrap = bootstrap{mu: &r.mu, self: &r.self, others: r.otherInitialMembers, meetsOtherSecret: r.meetsOtherSecret,
+	r.bootstrap = bootstrap{mu: &r.mu, self: &r.self, others: r.otherInitialMembers,
 		wait:       peer.AnnounceTime(cfg.ElectionTimeout), // every running peer dials this replica within that time
 		sameConfig: make(map[uint64]bool), conflicts: make(map[uint64]bootstrapConflict), changed: make(chan struct{}, 1)}
 	r.onClose = cfg.OnClose

@@ -46,12 +46,19 @@ func split(text string) (all []string, err error) {
 	case typed.HasUnexpandedVariable(text):
 		return nil, errors.New("seems to contain a variable or a command that was not expanded, such as $(NAME), $NAME or {{ NAME }}")
 	}
+	hasSeveralLines := strings.Contains(text, "\n")
 	for entry := range strings.SplitSeq(text, ",") {
 		if typed.Value(entry) == "" {
 			return nil, errors.New("has an empty secret before or after a comma")
 		}
 		for line := range strings.Lines(entry) {
-			if secret := typed.Value(line); secret != "" {
+			secret := typed.Value(line)
+			// A comment or header would be a secret that everyone knows.
+			isProse := hasSeveralLines && strings.ContainsFunc(secret, unicode.IsSpace)
+			if isProse || strings.HasPrefix(secret, "#") {
+				return nil, errors.New(`must contain only secrets, but has a line that begins with "#" or has several words`)
+			}
+			if secret != "" {
 				all = append(all, secret)
 			}
 		}
