@@ -38,8 +38,9 @@ import (
 //	QUORUMLOCK_TLS_CERT, QUORUMLOCK_TLS_KEY, QUORUMLOCK_TLS_CA   the files of Options.TLS: all three, or none
 //	QUORUMLOCK_LISTEN, QUORUMLOCK_ZONE, QUORUMLOCK_HOST, QUORUMLOCK_CLUSTER, QUORUMLOCK_OWNER   the options of the same names
 //
-// List entries are separated by commas or white space. A list may be enclosed in brackets, as JSON and Helm print it.
-// Addresses are compared as in Open, ignoring case, a trailing dot and the notation of an IP address.
+// In a list of addresses, entries are separated by commas or white space. A list may be enclosed in brackets, as
+// JSON and Helm print it. Addresses are compared as in Open, ignoring case, a trailing dot and the notation of an IP
+// address.
 //
 // White space and quotes around a value are dropped, and a path may begin with ~/. There are two exceptions, so that an
 // existing replica always finds its data: QUORUMLOCK_HOST and QUORUMLOCK_CLUSTER keep their quotes, and QUORUMLOCK_DIR

@@ -6,8 +6,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
-	"strings"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/pkg/secrets"
@@ -71,7 +69,7 @@ func (env environment) readSecretFile() ([]string, error) {
 	switch {
 	case err == nil:
 		return parseSecrets(fmt.Sprintf("the file %q of QUORUMLOCK_SECRET_FILE", path), text)
-	case mayBeSecret(value): // err quotes the value
+	case len(value) >= secrets.MinLen && !secrets.LooksLikePath(value): // err quotes the value
 		return nil, fmt.Errorf("QUORUMLOCK_SECRET_FILE (%d characters, not shown) is not the path of a readable file. "+
 			"If it is the secret itself, set QUORUMLOCK_SECRET instead", len(value))
 	}
@@ -89,16 +87,4 @@ func readSmallFile(path string) (string, error) {
 		err = &fs.PathError{Op: "read", Path: path, Err: errors.New("the file is too large to be a secret")}
 	}
 	return string(content), err
-}
-
-// mayBeSecret reports whether a value that should be a path may be a secret instead. Base64 contains slashes, so a value
-// counts as a path only if it begins with a directory that exists.
-func mayBeSecret(value string) bool {
-	if len(value) < secrets.MinLen {
-		return false
-	}
-	rest := strings.TrimLeft(filepath.ToSlash(value), "/")
-	firstName, _, _ := strings.Cut(rest, "/")
-	info, err := os.Stat(value[:len(value)-len(rest)] + firstName)
-	return err != nil || !info.IsDir()
 }

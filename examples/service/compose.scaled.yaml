@@ -1,7 +1,7 @@
 # One service with any number of identical containers, on one machine:
 #
 #   cd examples/service
-#   echo "QUORUMLOCK_SECRET=$(openssl rand -base64 32)" >.env
+#   [ -e .env ] || echo "QUORUMLOCK_SECRET=$(openssl rand -base64 32)" >.env
 #   export COMPOSE_FILE=compose.scaled.yaml
 #   docker compose up --build --detach
 #   curl --retry 20 --retry-all-errors -X POST "http://$(docker compose port app 8080)/invoices/4711/pay"

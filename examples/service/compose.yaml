@@ -1,7 +1,8 @@
 # Five replicas of the service on one machine, each in a container of its own:
 #
-#   echo "QUORUMLOCK_SECRET=$(openssl rand -base64 32)" >examples/service/.env
-#   docker compose -f examples/service/compose.yaml up --build
+#   cd examples/service
+#   [ -e .env ] || echo "QUORUMLOCK_SECRET=$(openssl rand -base64 32)" >.env
+#   docker compose up --build
 #
 # The first start needs all five. Then any two containers may be killed, and one that restarts with an empty volume heals.
 # On five machines, give each one service of this file, and change four things: publish port 7000, put the machines' names
@@ -18,6 +19,7 @@ x-environment: &environment
   QUORUMLOCK_LISTEN: ":7000"
   QUORUMLOCK_DIR: /data/quorumlock
   QUORUMLOCK_SECRET: ${QUORUMLOCK_SECRET:?put a secret from openssl rand -base64 32 into examples/service/.env}
+  QUORUMLOCK_ALLOW_PLAINTEXT: # from .env, and only while you turn the secret on: see docs/SECURITY.md
   OPERATOR_TOKEN: ${OPERATOR_TOKEN:-} # from your shell: it allows backups and membership changes
   HTTP: ":8080"
   LEDGER: /ledger/ledger.db

@@ -23,7 +23,8 @@ const (
 	JoinAdvice = restartAdvice + ". If there is no cluster yet, or most of its voters have stopped for good, " +
 		"make sure that no instance runs outside the discovery list. Then start one instance without Join"
 	TurnAuthAdvice = "Give all processes the same setting, or undo the update. " +
-		"To turn authentication on or off, set Options.AllowPlaintext (QUORUMLOCK_ALLOW_PLAINTEXT) in one rolling update, and remove it in the next"
+		"To turn authentication on or off, set Options.AllowPlaintext in one rolling update, and remove it in the next. " +
+		"If the program calls app.FromEnv, that option is QUORUMLOCK_ALLOW_PLAINTEXT"
 	DirAdvice = "Give the instance a writable Dir or temporary directory with free space. It retries by itself"
 )
 

@@ -164,9 +164,10 @@ func TestAWrongSecretStopsTheRollout(t *testing.T) {
 						return n != wrong && s.Groups[0].Leader == s.ReplicaID
 					})
 					require.Contains(t, old[leader].Warnings(), c.oldSays)
-					if name == "Peers" {
-						_, report := (*node.Node)(old[leader].Node).Diagnose()
-						require.Contains(t, report.NextStep(), "Do not restart or update a reachable voter now. Give all processes the same")
+					for _, n := range d.Except(wrong) {
+						if _, report := (*node.Node)(n.Node).Diagnose(); name == "Peers" {
+							require.Contains(t, report.NextStep(), "Do not restart or update a reachable voter now. Give all processes the same")
+						}
 					}
 					requireHeld()
 

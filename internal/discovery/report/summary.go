@@ -2,7 +2,6 @@ package report
 
 import (
 	"cmp"
-	"errors"
 	"slices"
 
 	"github.com/quorumlock/quorumlock/fencing"
@@ -30,7 +29,7 @@ func (s *Summary) HealthWithErrors() locktype.Health {
 	h.Replicas = slices.Clone(h.Replicas)
 	for i, r := range h.Replicas {
 		if text, ok := s.Errors[r.ID]; ok {
-			h.Replicas[i].Err = errors.New(peer.Printable(text))
+			h.Replicas[i].Err = peer.ReportedError(text)
 		}
 	}
 	return h

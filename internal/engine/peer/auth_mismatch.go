@@ -94,6 +94,17 @@ func MismatchOf(err error) Mismatch {
 	return m
 }
 
+// ReportedError returns the connection error that the leader has reported as text. It restores a Mismatch, so that a
+// follower advises the same step as the leader.
+func ReportedError(text string) error {
+	for m := SecretsOnlyHere; m <= TLSOnlyThere; m++ {
+		if text == m.Error() {
+			return m
+		}
+	}
+	return errors.New(Printable(text))
+}
+
 // IsAuthError reports whether a dial has failed because one end did not accept the credentials of the other.
 func IsAuthError(err error) bool {
 	rejection, ok := errors.AsType[*Rejection](err)

@@ -53,11 +53,16 @@ func (c *Certificates) ExpiryProblem() string {
 	return fmt.Sprintf("%s %s at %s", creds.nameOfFirstToExpire(), verb, end.UTC().Format(time.RFC3339))
 }
 
-// warnIfExpiring logs one warning for credentials that expire soon.
-func (c *Certificates) warnIfExpiring(creds *credentials, logger *slog.Logger) {
-	if c.expiryWarned == creds || !creds.expiresSoon() {
-		return
+// warnIfExpiring logs one warning when the current chain is about to expire, and another when it has expired.
+func (c *Certificates) warnIfExpiring(logger *slog.Logger) {
+	problem, creds := c.ExpiryProblem(), c.current.Load()
+	isNew := problem != "" && problem != c.expiryWarned
+	c.expiryWarned = problem
+	switch end := creds.firstToExpire.NotAfter; {
+	case !isNew:
+	case time.Now().After(end):
+		logger.Warn(creds.nameOfFirstToExpire()+" has expired: peers reject new connections", "until", end)
+	default:
+		logger.Warn(creds.nameOfFirstToExpire()+" expires soon: peers will reject it after its validity ends", "until", end)
 	}
-	c.expiryWarned = creds
-	logger.Warn(creds.nameOfFirstToExpire()+" expires soon: peers will reject it after its validity ends", "until", creds.firstToExpire.NotAfter)
 }

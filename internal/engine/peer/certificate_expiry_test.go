@@ -2,6 +2,7 @@ package peer
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -64,6 +65,9 @@ func TestTheEarliestExpiryOfTheChainCounts(t *testing.T) {
 				require.Contains(t, certs.ExpiryProblem(), name+" expires at")
 				time.Sleep(2 * time.Minute)
 				require.Contains(t, certs.ExpiryProblem(), name+" expired at")
+				certs.reload(logger)
+				certs.reload(logger)
+				require.Equal(t, 1, strings.Count(logs.String(), "has expired"))
 			})
 		})
 	}

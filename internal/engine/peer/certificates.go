@@ -33,8 +33,8 @@ type Certificates struct {
 	reloadErr atomic.Pointer[string] // why the files have been unusable for two polls, or nil
 
 	// Only the watch goroutine uses these fields.
-	lastErr      string       // why the last reload failed, or ""
-	expiryWarned *credentials // the credentials whose upcoming expiry was logged
+	lastErr      string // why the last reload failed, or ""
+	expiryWarned string // the ExpiryProblem that was logged, or ""
 }
 
 // credentials are the parsed contents of the files at one point in time.
@@ -248,7 +248,7 @@ func (c *Certificates) reload(logger *slog.Logger) {
 		c.reloadErr.Store(&oneLine)
 		logger.Warn("the TLS files cannot be used, the previous ones stay in use", "err", oneLine)
 	}
-	c.warnIfExpiring(creds, logger)
+	c.warnIfExpiring(logger)
 }
 
 // ReloadProblem says why the present contents of the files cannot be used, or returns "".

@@ -258,7 +258,7 @@ func (l *livenessReport) contact(id uint64) raft.Contact {
 		c.Ago += time.Since(l.receivedAt)
 	}
 	if reported.Err != "" {
-		c.Err = errors.New(peer.Printable(reported.Err))
+		c.Err = peer.ReportedError(reported.Err)
 	}
 	return c
 }

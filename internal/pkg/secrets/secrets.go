@@ -5,6 +5,9 @@ package secrets
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -22,8 +25,9 @@ const (
 	Advice = "Make a secret with `openssl rand -base64 32`, and give the same one to every process"
 )
 
-// Parse returns the secrets in text, which are separated by commas or line breaks. It drops byte order marks, and the
-// white space and quotes around each secret. The error continues a sentence that begins with the name of the text.
+// Parse returns the secrets in text, which are separated by commas or line breaks. It drops byte order marks, the white
+// space and quotes around each secret, and the brackets around a list. The error continues a sentence that begins with
+// the name of the text.
 func Parse(text string) ([]string, error) {
 	all, err := split(text)
 	if err == nil {
@@ -36,7 +40,10 @@ func Parse(text string) ([]string, error) {
 }
 
 func split(text string) (all []string, err error) {
-	text = typed.Value(string(typed.PEM([]byte(text)))) // typed.PEM handles the encodings of any text file
+	text = typed.Value(string(typed.PEM([]byte(text))))               // typed.PEM handles the encodings of any text file
+	if strings.HasPrefix(text, "[") && strings.HasSuffix(text, "]") { // as JSON and Helm print a list
+		text = strings.TrimSpace(text[1 : len(text)-1])
+	}
 	isBinary := func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) }
 	switch {
 	case text == "":
@@ -52,13 +59,18 @@ func split(text string) (all []string, err error) {
 			return nil, errors.New("has an empty secret before or after a comma")
 		}
 		for line := range strings.Lines(entry) {
-			secret := typed.Value(line)
-			// A comment or header would be a secret that everyone knows.
-			isProse := hasSeveralLines && strings.ContainsFunc(secret, unicode.IsSpace)
-			if isProse || strings.HasPrefix(secret, "#") {
-				return nil, errors.New(`must contain only secrets, but has a line that begins with "#" or has several words`)
-			}
-			if secret != "" {
+			// A comment or a path would be a secret that everyone knows.
+			switch secret, words := typed.Value(line), typed.List(line); {
+			case secret == "":
+			case strings.HasPrefix(secret, "#"):
+				return nil, errors.New(`must contain only secrets, but has a line that begins with "#"`)
+			case filepath.IsAbs(secret) && LooksLikePath(secret):
+				return nil, errors.New("looks like a path, but must be the secret itself. For a file, app.FromEnv has QUORUMLOCK_SECRET_FILE")
+			case !slices.ContainsFunc(words, isShort): // one word, or a list with spaces
+				all = append(all, words...)
+			case hasSeveralLines && len(words) > 1:
+				return nil, errors.New("must contain only secrets, but has several lines, and one of them has several words")
+			default: // a phrase
 				all = append(all, secret)
 			}
 		}
@@ -66,7 +78,21 @@ func split(text string) (all []string, err error) {
 	return all, nil
 }
 
+func isShort(secret string) bool { return utf8.RuneCountInString(secret) < MinLen }
+
+// LooksLikePath reports whether value begins with a directory that exists. A slash alone shows nothing, because base64
+// contains slashes.
+func LooksLikePath(value string) bool {
+	rest := strings.TrimLeft(filepath.ToSlash(value), "/")
+	firstName, _, _ := strings.Cut(rest, "/")
+	info, err := os.Stat(value[:len(value)-len(rest)] + firstName)
+	return err == nil && info.IsDir()
+}
+
 func check(all []string) error {
+	if len(all) == 0 {
+		return errors.New("is empty")
+	}
 	for i, secret := range all {
 		switch n := utf8.RuneCountInString(secret); {
 		case n >= MinLen:

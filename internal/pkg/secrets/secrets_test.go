@@ -2,6 +2,8 @@ package secrets
 
 import (
 	"encoding/binary"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"unicode/utf16"
@@ -33,10 +35,18 @@ func TestHowASecretIsSavedChangesNothing(t *testing.T) {
 }
 
 func TestSeveralSecrets(t *testing.T) {
-	for _, separator := range []string{",", ", ", "\n", "\r\n\r\n", "\n,", ",\n", "\r\n\uFEFF"} {
+	for _, separator := range []string{",", ", ", " ", "\n", "\r\n\r\n", "\n,", ",\n", "\r\n\uFEFF"} {
 		all, err := Parse(first + separator + second + "\n")
 		require.NoError(t, err, "%q", separator)
 		require.Equal(t, []string{first, second}, all, "%q", separator)
+	}
+}
+
+func TestAListInBrackets(t *testing.T) {
+	for _, text := range []string{`["` + first + `", "` + second + `"]`, "[" + first + " " + second + "]"} {
+		all, err := Parse(text)
+		require.NoError(t, err, text)
+		require.Equal(t, []string{first, second}, all, text)
 	}
 }
 
@@ -61,17 +71,33 @@ func TestRefusals(t *testing.T) {
 		"# This file is managed by a tool that all use":           "must contain only secrets",
 		"; This file is managed by a tool that all use\n" + first: "must contain only secrets",
 		strings.Repeat("#", 40) + "\n" + first:                    "must contain only secrets",
-		first + "\xff":                                            "is not text",
-		first + "\x00":                                            "is not text",
-		"$(openssl rand -base64 32)":                              "not expanded",
-		first + ",$(NEW_SECRET)":                                  "not expanded",
-		"${" + first[:40] + "}":                                   "not expanded",
-		"{{ .Values." + first[:40] + " }}":                        "not expanded",
-		"%" + first[:40] + "%":                                    "not expanded",
+		filepath.Join(t.TempDir(), "not", "mounted", "secret"):    "looks like a path",
+		"[]":                               "is empty",
+		`"" ""`:                            "is empty",
+		first + "\xff":                     "is not text",
+		first + "\x00":                     "is not text",
+		"$(openssl rand -base64 32)":       "not expanded",
+		first + ",$(NEW_SECRET)":           "not expanded",
+		"${" + first[:40] + "}":            "not expanded",
+		"{{ .Values." + first[:40] + " }}": "not expanded",
+		"%" + first[:40] + "%":             "not expanded",
 	} {
 		_, err := Parse(text)
 		require.ErrorContains(t, err, want, "%q", text)
 		require.ErrorContains(t, err, "openssl rand -base64 32")
 		require.NotContains(t, err.Error(), first[:8])
 	}
+}
+
+// No text may be accepted without a usable secret, since that would turn authentication off.
+func FuzzParse(f *testing.F) {
+	for _, seed := range []string{"", `"" ""`, "[ , ]", first + "\n" + second} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		if all, err := Parse(text); err == nil {
+			require.NotEmpty(t, all)
+			require.False(t, slices.ContainsFunc(all, isShort))
+		}
+	})
 }
