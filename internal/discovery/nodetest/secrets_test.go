@@ -220,24 +220,31 @@ func TestDeploymentsWithDifferentSecretsNeverJoin(t *testing.T) {
 	})
 }
 
-// Two of three replicas lose their disks, and start with another secret. The third may be part of a running cluster.
-func TestAnotherSecretBlocksABootstrap(t *testing.T) {
+// Two of three replicas lose their disks, and start with other credentials. The third may be part of a running cluster.
+func TestOtherCredentialsBlockABootstrap(t *testing.T) {
+	testenv.SkipSlow(t)
 	for name, deployment := range map[string]testcluster.Deployment{"Members": testcluster.Members(3), "Peers": testcluster.Peers(3)} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				d := testcluster.New(t, deployment)
-				d.Configure = withSecrets(secretA)
-				wiped := d.Up().Nodes[:2]
-				d.Configure = withSecrets(secretB)
-				for _, n := range wiped {
-					n.Wipe()
-				}
-				d.Start(wiped...)
-				for _, n := range wiped {
-					require.Contains(t, requireProbeFails(n, probeWait), "has none of the secrets")
-				}
+		for _, usesTLS := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s/TLS=%t", name, usesTLS), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					before, after, want := withSecrets(secretA), withSecrets(secretB), "has none of the secrets"
+					if usesTLS {
+						before, after, want = nil, testcluster.TLSByHost(t, testcluster.NewCA(t, "replicas")), "does not use TLS"
+					}
+					d := testcluster.New(t, deployment)
+					d.Configure = before
+					wiped := d.Up().Nodes[:2]
+					d.Configure = after
+					for _, n := range wiped {
+						n.Wipe()
+					}
+					d.Start(wiped...)
+					for _, n := range wiped {
+						require.Contains(t, requireProbeFails(n, probeWait), want)
+					}
+				})
 			})
-		})
+		}
 	}
 }
 
@@ -274,16 +281,29 @@ func TestARefusedDialerBlocksABootstrap(t *testing.T) {
 func TestARefusingPodBlocksABootstrapAfterItLeavesTheList(t *testing.T) {
 	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
-		d := testcluster.New(t, testcluster.Discover(3))
+		d := testcluster.New(t, testcluster.Discover(1))
 		d.Configure = withSecrets(secretA)
-		old := d.Up().Running()
+		d.Up()
 		d.Configure = withSecrets(secretB)
-		wrong := d.Add(1)[0]
+		added := d.Add(1)[0]
 		time.Sleep(5 * time.Second)
-		d.List.Change(func([]string) []string { return []string{wrong.Address} })
-		require.Contains(t, requireProbeFails(wrong, 2*time.Minute), "is running with other credentials, and has left the discovery list")
-		d.Crash(old...)
-		requireProbePasses(wrong, 20*time.Second)
+		d.List.Change(func([]string) []string { return []string{added.Address} })
+		require.Contains(t, requireProbeFails(added, 9*time.Minute), "is running with other credentials, and has left the discovery list")
+		requireProbePasses(added, 2*time.Minute) // another deployment may have reused the address
+	})
+}
+
+func TestAReusedAddressWithASecretDoesNotDelayRecovery(t *testing.T) {
+	testenv.SkipSlow(t)
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(3)).Up().Settle()
+		survivor, lost := d.Nodes[0], slices.Clone(d.Nodes[1:])
+		d.Kill(lost...)
+		other := testcluster.NewOn(t, testcluster.Simnet{Net: d.Net, Domain: "staging"}, testcluster.Discover(0), withSecrets(secretB))
+		lost[0].Host.Boot()
+		other.ScheduleOn(lost[0].Host).Start()
+		time.Sleep(10 * time.Second)
+		survivor.RequireLocks(time.Minute)
 	})
 }
 

@@ -94,6 +94,11 @@ func omission(s *state.State, now state.Time, members list.Sightings) string {
 // unlistedWithOtherCredentials returns the lowest address that has left the list, and whose process refuses this
 // instance because their Secrets or TLS differ. It returns "" if there is none.
 func unlistedWithOtherCredentials(s *state.State) (found string) {
+	// An instance that knows members of a cluster has had the right credentials. So a refusal more likely comes from
+	// another deployment that has reused an address, and the list would never forget the address of a member.
+	if len(s.Sightings.Addresses()) > 0 {
+		return ""
+	}
 	for address, p := range s.Peers {
 		hasLeft := s.List.WasNamed(address) && !s.List.Has(address)
 		if hasLeft && peer.MismatchOf(p.Err) != 0 && (found == "" || address < found) {

@@ -122,24 +122,23 @@ type refusedDialer struct {
 	at       time.Time
 }
 
-// recordOtherSecret notes the time if a connection in either direction has failed with a mismatch of secrets.
-func (t *Transport) recordOtherSecret(err error) {
-	switch MismatchOf(err) {
-	case SecretsOnlyHere, SecretsOnlyThere, SecretsDiffer:
-		t.otherSecretAt.Store(new(time.Now()))
+// recordOtherCredentials notes the time if a connection in either direction has failed with a Mismatch.
+func (t *Transport) recordOtherCredentials(err error) {
+	if MismatchOf(err) != 0 {
+		t.otherCredentialsAt.Store(new(time.Now()))
 	}
 }
 
-// MetOtherSecret reports whether a connection has recently failed because only one end had a secret, or the secrets
-// differed. The process at the other end may be part of a running cluster.
-func (t *Transport) MetOtherSecret(within time.Duration) bool {
-	at := t.otherSecretAt.Load()
+// MetOtherCredentials reports whether a connection has recently failed with a Mismatch. The process at the other end may
+// be part of a running cluster.
+func (t *Transport) MetOtherCredentials(within time.Duration) bool {
+	at := t.otherCredentialsAt.Load()
 	return at != nil && time.Since(*at) < within
 }
 
 // recordMismatch remembers an inbound connection if err is a Mismatch.
 func (t *Transport) recordMismatch(raw net.Conn, err error) {
-	t.recordOtherSecret(err)
+	t.recordOtherCredentials(err)
 	if m := MismatchOf(err); m != 0 {
 		t.refusedDialer.Store(&refusedDialer{m, hostOf(raw.RemoteAddr().String()), time.Now()})
 	}

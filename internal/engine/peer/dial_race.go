@@ -107,7 +107,7 @@ func (r dialRace[T]) runAttempt(ctx context.Context, t *Transport, e *endpoint, 
 			a = plain
 		}
 	}
-	t.recordOtherSecret(a.err)
+	t.recordOtherCredentials(a.err)
 	if a.err == nil {
 		e.succeeded(target)
 	}

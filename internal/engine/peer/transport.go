@@ -95,16 +95,16 @@ type Config struct {
 // A Transport manages all of one replica's connections with its peers. It accepts handshakes as soon as it is created,
 // but holds messages back until Open is called.
 type Transport struct {
-	cfg           Config
-	opened        chan struct{}   // closed by Open
-	ctx           context.Context // canceled by Close
-	cancel        context.CancelFunc
-	workers       sync.WaitGroup
-	handshakeSem  chan struct{} // one permit per inbound handshake, including those that were closed but have not returned
-	failures      *failureTracker
-	shared        atomic.Pointer[sharedListener] // receives the connections of replicas; see Share
-	refusedDialer atomic.Pointer[refusedDialer]  // the latest, or nil
-	otherSecretAt atomic.Pointer[time.Time]      // see MetOtherSecret
+	cfg                Config
+	opened             chan struct{}   // closed by Open
+	ctx                context.Context // canceled by Close
+	cancel             context.CancelFunc
+	workers            sync.WaitGroup
+	handshakeSem       chan struct{} // one permit per inbound handshake, including those that were closed but have not returned
+	failures           *failureTracker
+	shared             atomic.Pointer[sharedListener] // receives the connections of replicas; see Share
+	refusedDialer      atomic.Pointer[refusedDialer]  // the latest, or nil
+	otherCredentialsAt atomic.Pointer[time.Time]      // see MetOtherCredentials
 
 	mu                  sync.Mutex
 	raftMessagesAllowed bool // set by Open

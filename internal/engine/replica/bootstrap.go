@@ -27,7 +27,7 @@ type bootstrap struct {
 	others func() []uint64 // see Replica.otherInitialMembers
 	wait   time.Duration   // for missing initial members
 
-	metOtherSecret func(within time.Duration) bool // see peer.Transport.MetOtherSecret
+	metOtherCredentials func(within time.Duration) bool // see peer.Transport.MetOtherCredentials
 
 	mu                    *sync.Mutex // the replica's
 	participating         bool
@@ -147,7 +147,7 @@ func (b *bootstrap) recentlyRejectedByUnverifiedPeer() bool {
 // mayParticipate reports whether this initial member may start participating. It has been listening for waited.
 func (b *bootstrap) mayParticipate(waited time.Duration) bool {
 	others := b.others()
-	clusterMayExist := b.recentlyRejectedByUnverifiedPeer() || b.metOtherSecret(b.conflictTTL())
+	clusterMayExist := b.recentlyRejectedByUnverifiedPeer() || b.metOtherCredentials(b.conflictTTL())
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	agree := 1

@@ -146,7 +146,7 @@ func (r *Replica) startTransport(cfg Config, listener net.Listener, store *peer.
 			r.bootstrap.recordHandshake(other)
 		},
 	})
-	r.bootstrap.metOtherSecret = r.peers.MetOtherSecret
+	r.bootstrap.metOtherCredentials = r.peers.MetOtherCredentials
 	r.prober.Transport, r.prober.BootstrapID = r.peers, r.self.BootstrapID
 	r.transport.peers, r.transport.shouldLog = r.peers, r.peers.ShouldLog
 }

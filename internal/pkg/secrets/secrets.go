@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -39,6 +40,14 @@ func Parse(text string) ([]string, error) {
 	return all, nil
 }
 
+// A comment, a separator line or a path would be a secret that everyone knows.
+var (
+	comment       = regexp.MustCompile(`(^|[\s,])#`)
+	letterOrDigit = regexp.MustCompile(`[\pL\pN]`)
+	// Base64 may begin with a slash, but has no dot, dash or underscore.
+	pathForms = regexp.MustCompile(`^(\.\.?/|~/|file:|/.*[._-])`)
+)
+
 func split(text string) (all []string, err error) {
 	text = typed.Value(string(typed.PEM([]byte(text))))               // typed.PEM handles the encodings of any text file
 	if strings.HasPrefix(text, "[") && strings.HasSuffix(text, "]") { // as JSON and Helm print a list
@@ -52,6 +61,8 @@ func split(text string) (all []string, err error) {
 		return nil, errors.New("is not text, as when a Kubernetes Secret has it under data instead of stringData")
 	case typed.HasUnexpandedVariable(text):
 		return nil, errors.New("seems to contain a variable or a command that was not expanded, such as $(NAME), $NAME or {{ NAME }}")
+	case comment.MatchString(text):
+		return nil, errors.New(`must contain only secrets, but has a comment that begins with "#"`)
 	}
 	hasSeveralLines := strings.Contains(text, "\n")
 	for entry := range strings.SplitSeq(text, ",") {
@@ -59,13 +70,8 @@ func split(text string) (all []string, err error) {
 			return nil, errors.New("has an empty secret before or after a comma")
 		}
 		for line := range strings.Lines(entry) {
-			// A comment or a path would be a secret that everyone knows.
 			switch secret, words := typed.Value(line), typed.List(line); {
 			case secret == "":
-			case strings.HasPrefix(secret, "#"):
-				return nil, errors.New(`must contain only secrets, but has a line that begins with "#"`)
-			case filepath.IsAbs(secret) && LooksLikePath(secret):
-				return nil, errors.New("looks like a path, but must be the secret itself. For a file, app.FromEnv has QUORUMLOCK_SECRET_FILE")
 			case !slices.ContainsFunc(words, isShort): // one word, or a list with spaces
 				all = append(all, words...)
 			case hasSeveralLines && len(words) > 1:
@@ -95,6 +101,12 @@ func check(all []string) error {
 	}
 	for i, secret := range all {
 		switch n := utf8.RuneCountInString(secret); {
+		case pathForms.MatchString(secret), filepath.IsAbs(secret) && LooksLikePath(secret):
+			return errors.New("looks like a path, but must be the secret itself. For a file, app.FromEnv has QUORUMLOCK_SECRET_FILE")
+		case !letterOrDigit.MatchString(secret):
+			return errors.New("has a secret without any letter or digit")
+		case strings.HasPrefix(secret, "[") || strings.HasSuffix(secret, "]"):
+			return errors.New("has a bracket that does not enclose the whole list")
 		case n >= MinLen:
 		case len(all) == 1:
 			return fmt.Errorf("has %d characters: a secret needs at least %d", n, MinLen)

@@ -72,15 +72,22 @@ func TestRefusals(t *testing.T) {
 		"; This file is managed by a tool that all use\n" + first: "must contain only secrets",
 		strings.Repeat("#", 40) + "\n" + first:                    "must contain only secrets",
 		filepath.Join(t.TempDir(), "not", "mounted", "secret"):    "looks like a path",
-		"[]":                               "is empty",
-		`"" ""`:                            "is empty",
-		first + "\xff":                     "is not text",
-		first + "\x00":                     "is not text",
-		"$(openssl rand -base64 32)":       "not expanded",
-		first + ",$(NEW_SECRET)":           "not expanded",
-		"${" + first[:40] + "}":            "not expanded",
-		"{{ .Values." + first[:40] + " }}": "not expanded",
-		"%" + first[:40] + "%":             "not expanded",
+		"[]":    "is empty",
+		`"" ""`: "is empty",
+		first + " # production, do not change it without asking the team": "has a comment",
+		strings.Repeat("-", 40) + "\n" + first:                            "without any letter or digit",
+		"./secrets/quorumlock/production/secret":                          "looks like a path",
+		"~/.config/quorumlock/production/secret":                          "looks like a path",
+		"file:///run/secrets/quorumlock/secret":                           "looks like a path",
+		"/nonexistent/secrets/quorumlock/peer-secret":                     "looks like a path",
+		"[" + first + "]\n[" + second + "]":                               "has a bracket",
+		first + "\xff":                                                    "is not text",
+		first + "\x00":                                                    "is not text",
+		"$(openssl rand -base64 32)":                                      "not expanded",
+		first + ",$(NEW_SECRET)":                                          "not expanded",
+		"${" + first[:40] + "}":                                           "not expanded",
+		"{{ .Values." + first[:40] + " }}":                                "not expanded",
+		"%" + first[:40] + "%":                                            "not expanded",
 	} {
 		_, err := Parse(text)
 		require.ErrorContains(t, err, want, "%q", text)
@@ -98,6 +105,11 @@ func FuzzParse(f *testing.F) {
 		if all, err := Parse(text); err == nil {
 			require.NotEmpty(t, all)
 			require.False(t, slices.ContainsFunc(all, isShort))
+			for _, secret := range all { // app.FromEnv parses the text, and Open parses the result
+				if again, err := Parse(secret); err == nil {
+					require.Equal(t, []string{secret}, again)
+				}
+			}
 		}
 	})
 }
