@@ -14,6 +14,7 @@
 //	node, err := quorumlock.Open(quorumlock.Options{
 //		Discover: quorumlock.DNS("app-peers:7000"),
 //		Cluster:  "billing-prod",
+//		Secrets:  []string{os.Getenv("QUORUMLOCK_SECRET")}, // the same in all instances
 //		Logger:   slog.Default(),
 //	})
 //	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"net"
+	"slices"
 	"strings"
 )
 
@@ -32,7 +33,7 @@ func (a Auth) triesPlaintextAfter(err error) bool {
 var errNeedlessPlaintext = errors.New("peer: the dialer has fallen back to plaintext, although both ends have credentials")
 
 // checkPlaintext refuses a plaintext connection from a peer that prefers TLS, if this process has credentials too. Such
-// a dialer has mistaken a broken connection for a peer without TLS, and its secret may be another.
+// a dialer has mistaken a broken connection for a peer without TLS. It may have a different secret.
 func (a Auth) checkPlaintext(conn net.Conn, peerPrefersTLS bool) error {
 	if _, isSecured := conn.(*tls.Conn); !isSecured && peerPrefersTLS && a.usesTLS() {
 		return errNeedlessPlaintext
@@ -88,10 +89,8 @@ func isSecretProtocol(protocol string) bool { return strings.HasPrefix(protocol,
 // secretFor returns the first of the process's secrets that is among the protocols, or nil.
 func (a Auth) secretFor(protocols ...string) *Secret {
 	for i, s := range a.Secrets {
-		for _, protocol := range protocols {
-			if protocol == s.protocol {
-				return &a.Secrets[i]
-			}
+		if slices.Contains(protocols, s.protocol) {
+			return &a.Secrets[i]
 		}
 	}
 	return nil

@@ -49,7 +49,8 @@ var (
 )
 
 func split(text string) (all []string, err error) {
-	text = typed.Value(string(typed.PEM([]byte(text))))               // typed.PEM handles the encodings of any text file
+	// typed.PEM handles the encodings of any text file.
+	text = typed.Value(string(typed.PEM([]byte(text))))
 	if strings.HasPrefix(text, "[") && strings.HasSuffix(text, "]") { // as JSON and Helm print a list
 		text = strings.TrimSpace(text[1 : len(text)-1])
 	}
