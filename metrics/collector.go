@@ -191,8 +191,8 @@ var (
 	founded     = desc("founded_timestamp_seconds", "Time from which this instance's cluster could grant locks. Only exported with Options.Discover.")
 	build       = desc("build_info", "Always 1, labeled with the version of quorumlock that this process was built with.", "version")
 
-	certificateStart  = desc("certificate_start_timestamp_seconds", "Start of the validity of the certificate that expires first in this replica's TLS chain.")
-	certificateExpiry = desc("certificate_expiry_timestamp_seconds", "Earliest expiry time of this replica's TLS certificate and its authorities.")
+	certificateStart  = desc("certificate_start_timestamp_seconds", "Time from which this replica's TLS certificate is valid.")
+	certificateExpiry = desc("certificate_expiry_timestamp_seconds", "Expiry time of this replica's TLS certificate.")
 
 	memberChanges = desc("member_changes_total", "Membership changes that this replica has seen, by kind: added, removed or has_vote (promoted to voter). Only counted with Options.Peers or Options.Discover.", "step")
 

@@ -277,6 +277,8 @@ func TestCollectorShowsTheCertificatesValidity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ca, err := testca.New("own")
 		require.NoError(t, err)
+		ca, err = ca.Until(time.Now().Add(48 * time.Hour)) // the metrics show the authority if it expires first
+		require.NoError(t, err)
 		dir := t.TempDir()
 		issue := func(lifetime time.Duration) (want string) {
 			template := testca.URI(testca.Hosts(), "quorumlock://quorumlock/1")
