@@ -50,6 +50,8 @@ type plan struct {
 	coldRate     float64       // operations a second with which clients begin to use the fast tier
 	surgeClients int
 	surgeRates   []float64 // those through which their load rises to its peak
+	burstRate    float64   // operations a second in a burst
+	burstCrowds  int       // the processes of its clients
 	zoneRate     float64   // acquires a second while the replicas are apart
 	busy         busyPlan
 	healing      healingPlan
@@ -73,6 +75,7 @@ func fullPlan() plan {
 		rate: wantOperations, rates: []float64{500, 2000, 4500, 9000, 13_500, wantOperations, 24_000, 32_000},
 		offer: 5 * time.Second, mixOffer: 2 * time.Second, recovery: 7 * time.Second, death: 12 * time.Second, hold: 10 * time.Second,
 		coldRate: 4500, surgeClients: 300, surgeRates: []float64{9000, 13_500, 18_000, 24_000, 32_000, 42_000, 56_000, 75_000}, zoneRate: 2700,
+		burstRate: 9000, burstCrowds: 60,
 		busy:    fullBusyPlan(),
 		healing: fullHealingPlan(),
 		applies: "1s", watched: "1000000x", once: "2x", listed: []int{20_000, 200_000, wantLocks},
@@ -92,6 +95,7 @@ func shortPlan() plan {
 		rate: 1200, rates: []float64{1200},
 		offer: 400 * time.Millisecond, mixOffer: 400 * time.Millisecond, recovery: 600 * time.Millisecond, death: 1500 * time.Millisecond, hold: time.Second,
 		coldRate: 1200, surgeClients: 20, surgeRates: []float64{1200}, zoneRate: 300,
+		burstRate: 1200, burstCrowds: 2,
 		busy:    shortBusyPlan(),
 		healing: shortHealingPlan(),
 		applies: "200000x", watched: "100000x", once: "1x", listed: []int{2000, 20_000},

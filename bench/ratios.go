@@ -47,6 +47,7 @@ func (rs *rows) figures() (fs []figure) {
 	fs = append(fs, rs.holdFigures()...)
 	fs = append(fs, rs.coldFigures()...)
 	fs = append(fs, rs.surgeFigures()...)
+	fs = append(fs, rs.burstFigures()...)
 	fs = append(fs, rs.zoneFigures()...)
 	fs = append(fs, rs.busyFigures()...)
 	fs = append(fs, rs.costFigures()...)

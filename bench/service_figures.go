@@ -91,6 +91,11 @@ func (rs *rows) stressFigures(fs []figure, r *row, name, what string, ofPeak *go
 	}
 	peak := key{r.Job, r.System, r.Callers, r.Locks, highestRates}
 	rs.over(&fs, name+"_vs_peak", "goodput to the peak, "+what, r.key(), "operations_per_s", peak, "peak_per_s", ofPeak)
+	return rs.survivalFigures(fs, r, name, what)
+}
+
+// survivalFigures say what an overload has cost, and how soon it was over.
+func (rs *rows) survivalFigures(fs []figure, r *row, name, what string) []figure {
 	fs = rs.plain(fs, name+"_sessions_lost", "sessions lost, "+what, "sessions", r.key(), "sessions_lost", most(0))
 	fs = rs.plain(fs, name+"_fast_locks_lost", "fast locks lost, "+what, "locks", r.key(), "fast_locks_lost", most(0))
 	fs = rs.plain(fs, name+"_refused_p99_ms", "p99 of a refusal, "+what, "ms", r.key(), "refused_p99_ms", nil)
