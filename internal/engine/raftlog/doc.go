@@ -1,6 +1,8 @@
 // Package raftlog is the write-ahead log of a process. It stores the terms, votes, entries and snapshot metadata of all
 // its Raft groups in one append-only log, and implements dragonboat's raftio.ILogDB.
 //
+// A log is synced or buffered. This comment describes a synced log, and its last section says how a buffered log differs.
+//
 // # Layout
 //
 // The log is a directory of consecutively numbered segment files. A segment is a header followed by frames. A frame is
@@ -62,4 +64,12 @@
 // sequence number. A segment logically ends where the next one starts, regardless of any further bytes in its file, so
 // a torn frame can never be combined with later ones. A new segment gets its final name only after its header and
 // checkpoint are durable.
+//
+// # A buffered log
+//
+// A log that is created with a [Factory.CacheID] waits for no sync. It is for a replica that never runs again after a
+// power loss. A record counts as saved once it is written and the watermark is renamed to cover it. The kernel may
+// still lose the record, if a writeback fails. Open then finds that the log ends before its watermark, and fails. Open
+// also fails if the cache ID has changed, since the watermark itself may then be out of date. A goroutine syncs the
+// segments in the background, and an error fails the store. The full argument is in docs/design/storage.md.
 package raftlog

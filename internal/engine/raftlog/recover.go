@@ -16,7 +16,11 @@ import (
 // Open recovers the log in dir, or creates one. It never silently drops acknowledged data: if the log is damaged, it
 // returns an error that names the file, and leaves the log unchanged. The Factory only supplies settings.
 func Open(fs vfs.FS, dir string, options Factory) (*Store, error) {
-	return newStore(fs, dir, options, false /* readOnly */).openAndCloseOnError()
+	s, err := newStore(fs, dir, options, false /* readOnly */).openAndCloseOnError()
+	if err == nil && s.isBuffered() {
+		s.syncer = startBackgroundSync(s, options.OnSyncError)
+	}
+	return s, err
 }
 
 // OpenReadOnly opens the log in dir without modifying it, to inspect the data of a stopped process. It assumes the
@@ -26,7 +30,8 @@ func OpenReadOnly(fs vfs.FS, dir string) (*Store, error) {
 }
 
 func newStore(fs vfs.FS, dir string, options Factory, readOnly bool) *Store {
-	s := &Store{fs: fs, dir: dir, maxSegSize: options.SegmentSize, readThrottle: options.ReadThrottle, onSync: options.OnSync, readOnly: readOnly,
+	s := &Store{fs: fs, dir: dir, maxSegSize: options.SegmentSize, readThrottle: options.ReadThrottle, readOnly: readOnly,
+		onWrite: orIgnore(options.OnWrite), onSync: orIgnore(options.OnSync), nameCache: options.CacheID,
 		writeMu: writelock.New(), nodes: make(nodeTable), sequence: 1}
 	if s.maxSegSize <= 0 {
 		s.maxSegSize = DefaultSegmentSize
@@ -34,6 +39,14 @@ func newStore(fs vfs.FS, dir string, options Factory, readOnly bool) *Store {
 	s.segSize.Store(s.maxSegSize)
 	s.growthStep = min(s.maxSegSize, maxGrowth)
 	return s
+}
+
+// orIgnore returns callback, or a function that does nothing if callback is nil.
+func orIgnore[T any](callback func(T)) func(T) {
+	if callback == nil {
+		return func(T) {}
+	}
+	return callback
 }
 
 // openAndCloseOnError opens s. On failure it closes all files and adds the directory to the error.
@@ -57,6 +70,7 @@ func (s *Store) open() error {
 		var salt [8]byte
 		_, _ = rand.Read(salt[:]) // never fails
 		s.salt = frameSalt(binary.LittleEndian.Uint64(salt[:]))
+		s.cacheID = s.presentCacheID()
 		if err := s.removeLeftovers(leftovers); err != nil {
 			return err
 		}
@@ -65,6 +79,11 @@ func (s *Store) open() error {
 	unneeded, err := s.openSegments(numbers)
 	if err != nil {
 		return err
+	}
+	if s.activeSegment().buffered && !s.readOnly {
+		if err := s.resumeBuffering(); err != nil {
+			return err
+		}
 	}
 	maybeUnsynced, err := s.replay()
 	if err != nil {

@@ -62,7 +62,7 @@ func (s *Store) roll(relocate entryFilter) error {
 	if err != nil {
 		return fmt.Errorf("begin a segment: %w", err)
 	}
-	seg := &segment{file: file, header: header{salt: s.salt, number: 1, firstSequence: s.sequence}}
+	seg := &segment{file: file, header: header{salt: s.salt, number: 1, firstSequence: s.sequence, buffered: s.isBuffered()}}
 	if len(s.segments) > 0 {
 		seg.number = s.activeSegment().number + 1
 	}
@@ -108,8 +108,10 @@ func (s *Store) initSegment(seg *segment, changes []change, relocate entryFilter
 	if err := s.fs.Rename(s.path(tempName), s.path(segmentFileName(seg.number))); err != nil {
 		return err
 	}
-	if err := s.dirFile.Sync(); err != nil {
-		return fmt.Errorf("sync %s: %w", s.dir, err)
+	if !s.isBuffered() {
+		if err := s.dirFile.Sync(); err != nil {
+			return fmt.Errorf("sync %s: %w", s.dir, err)
+		}
 	}
 	s.sequence = seg.firstSequence + 1
 	s.mu.Lock()
@@ -245,7 +247,7 @@ func (s *Store) releaseSegmentsBefore(oldest uint32) error {
 	s.mu.Unlock()
 	var closeErr error
 	for _, seg := range old {
-		closeErr = errors.Join(closeErr, seg.file.Close())
+		closeErr = errors.Join(closeErr, seg.release())
 	}
 	if closeErr != nil {
 		return closeErr
@@ -260,8 +262,10 @@ func (s *Store) releaseSegmentsBefore(oldest uint32) error {
 
 // recycleOrRemove keeps a segment file as a spare, or removes it. After a power loss, a spare may reappear under its
 // old name with newer contents. That is harmless, since recovery never reads a segment below the oldest needed one.
+//
+// A buffered log keeps no spares. A write to a reused file would wait for its old page to be read from the disk.
 func (s *Store) recycleOrRemove(name string, size int64) error {
-	if len(s.spares) >= maxSpares || size > 2*s.segSize.Load() {
+	if s.isBuffered() || len(s.spares) >= maxSpares || size > 2*s.segSize.Load() {
 		return s.fs.Remove(s.path(name))
 	}
 	spare := fmt.Sprintf("%s%010d", spareName, parseSegmentNumber(name))

@@ -9,6 +9,7 @@ import (
 	"math"
 	"regexp"
 	"strconv"
+	"sync/atomic"
 
 	"github.com/lni/vfs"
 )
@@ -16,7 +17,7 @@ import (
 // The log consists of segment files. Each holds a header followed by frames (checksummed records), the first of which
 // is a checkpoint of the complete state. The header is:
 //
-//	magic   8 bytes
+//	magic   8 bytes  its last byte is the format version
 //	salt    uint64   checksum salt of the log; see frameSalt
 //	number  uint64   number of this segment
 //	first   uint64   sequence number of its first frame
@@ -26,6 +27,9 @@ import (
 const (
 	segmentHeaderLen = 48
 	segmentMagic     = "qlraftl\x01"
+	// bufferedMagic marks the segments of a buffered log. Their layout is the same, but an older release must reject
+	// them: it would not notice that the log has lost its end.
+	bufferedMagic = "qlraftl\x02"
 )
 
 // File names in the log directory.
@@ -62,11 +66,16 @@ type header struct {
 	number              uint32
 	firstSequence       uint64
 	oldestNeededSegment uint32
+	buffered            bool
 }
 
 func (h header) appendHeader(b []byte) []byte {
 	at := len(b)
-	b = append(b, segmentMagic...)
+	magic := segmentMagic
+	if h.buffered {
+		magic = bufferedMagic
+	}
+	b = append(b, magic...)
 	b = binary.LittleEndian.AppendUint64(b, uint64(h.salt))
 	b = binary.LittleEndian.AppendUint64(b, uint64(h.number))
 	b = binary.LittleEndian.AppendUint64(b, h.firstSequence)
@@ -79,7 +88,8 @@ func decodeHeader(b []byte) (header, error) {
 	if len(b) < segmentHeaderLen || binary.LittleEndian.Uint32(b[40:]) != crc32.Checksum(b[:40], castagnoli) {
 		return header{}, fmt.Errorf("%w header", errDamaged)
 	}
-	if string(b[:8]) != segmentMagic {
+	magic := string(b[:8])
+	if magic != segmentMagic && magic != bufferedMagic {
 		return header{}, fmt.Errorf("%w: its header is %q", errNewerVersion, b[:8])
 	}
 	h := header{
@@ -87,6 +97,7 @@ func decodeHeader(b []byte) (header, error) {
 		number:              uint32(binary.LittleEndian.Uint64(b[16:])),
 		firstSequence:       binary.LittleEndian.Uint64(b[24:]),
 		oldestNeededSegment: uint32(binary.LittleEndian.Uint64(b[32:])),
+		buffered:            magic == bufferedMagic,
 	}
 	if h.firstSequence == 0 || h.oldestNeededSegment == 0 || h.oldestNeededSegment > h.number {
 		return header{}, fmt.Errorf("%w header", errDamaged)
@@ -104,6 +115,17 @@ type segment struct {
 
 	liveEntries int   // number of live entries: Raft entries that are still in the log
 	liveBytes   int64 // total size of the live entries
+
+	extraUsers atomic.Int32 // users of file other than the Store: the background sync
+}
+
+// release ends one use of the file, and closes the file after the last use. So retiring a segment never waits for a
+// background sync.
+func (seg *segment) release() error {
+	if seg.extraUsers.Add(-1) >= 0 {
+		return nil
+	}
+	return seg.file.Close()
 }
 
 // maxGrowth is the largest step in which a segment file is extended with zeros. Overwriting allocated blocks spares
@@ -112,7 +134,8 @@ const maxGrowth = 512 << 10
 
 func roundUp(n, step int64) int64 { return (n + step - 1) / step * step }
 
-// write appends a frame and syncs the file. If needed, it extends the file to a multiple of growth.
+// write appends a frame, and syncs the file unless the log is buffered. If needed, it extends the file to a multiple of
+// growth.
 func (seg *segment) write(frame []byte, growth int64) error {
 	end := seg.end + int64(len(frame))
 	if end > seg.size {
@@ -121,11 +144,20 @@ func (seg *segment) write(frame []byte, growth int64) error {
 	if _, err := seg.file.WriteAt(frame, seg.end); err != nil {
 		return fmt.Errorf("write %s: %w", segmentFileName(seg.number), err)
 	}
-	if err := syncData(seg.file); err != nil {
-		return fmt.Errorf("sync %s: %w", segmentFileName(seg.number), err)
+	if !seg.buffered {
+		if err := seg.sync(); err != nil {
+			return err
+		}
 	}
 	seg.size = max(seg.size, seg.end+int64(len(frame)))
 	seg.end = end
+	return nil
+}
+
+func (seg *segment) sync() error {
+	if err := syncData(seg.file); err != nil {
+		return fmt.Errorf("sync %s: %w", segmentFileName(seg.number), err)
+	}
 	return nil
 }
 

@@ -9,32 +9,46 @@ import (
 
 // A watermark records a position up to which the log is known to have been durable, so that Open can detect a lost
 // tail. It is stored as the name of an empty file, so it cannot be torn or truncated, and older releases ignore it. It
-// is a lower bound: a stale or missing watermark never causes an intact log to be rejected.
+// is a lower bound: a stale or missing watermark never causes an intact synced log to be rejected.
+//
+// In a buffered log, the watermark covers every saved record, whether or not that record is durable. Such a log does
+// not open for writing without its watermark.
 type watermark struct {
 	segment  uint32 // number of the newest segment (log file); 0 if there is no watermark
 	sequence uint64 // sequence number of a record in or before that segment
 	size     int64  // file size of that segment
+
+	cacheID cacheID // zero for a synced log
 }
 
-const watermarkFormat = "reached-%010d-%d-%d"
+const (
+	watermarkFormat         = "reached-%010d-%d-%d"
+	bufferedWatermarkFormat = watermarkFormat + "-%x"
+)
 
-func (w watermark) name() string { return fmt.Sprintf(watermarkFormat, w.segment, w.sequence, w.size) }
+func (w watermark) name() string {
+	if w.cacheID == 0 {
+		return fmt.Sprintf(watermarkFormat, w.segment, w.sequence, w.size)
+	}
+	return fmt.Sprintf(bufferedWatermarkFormat, w.segment, w.sequence, w.size, w.cacheID)
+}
 
 // parseWatermark parses the file name of a watermark.
 func parseWatermark(name string) (w watermark, ok bool) {
-	_, err := fmt.Sscanf(name, watermarkFormat, &w.segment, &w.sequence, &w.size)
-	return w, err == nil && w.segment != 0 && w.name() == name
+	// The scan of a synced log's watermark ends early. The comparison with name rejects every other error.
+	_, _ = fmt.Sscanf(name, bufferedWatermarkFormat, &w.segment, &w.sequence, &w.size, &w.cacheID)
+	return w, w.segment != 0 && w.name() == name
 }
 
 func (w watermark) compare(other watermark) int {
 	return cmp.Or(cmp.Compare(w.segment, other.segment), cmp.Compare(w.sequence, other.sequence), cmp.Compare(w.size, other.size))
 }
 
-// advanceWatermark moves the watermark to the active segment and the given record. Both must already be durable, since
-// the rename may reach the disk at any time.
+// advanceWatermark moves the watermark to the active segment and the given record. In a synced log, both must already be
+// durable, since the rename may reach the disk at any time.
 func (s *Store) advanceWatermark(sequence uint64) error {
 	seg := s.activeSegment()
-	next := watermark{segment: seg.number, sequence: sequence, size: seg.size}
+	next := watermark{segment: seg.number, sequence: sequence, size: seg.size, cacheID: s.cacheID}
 	if next == s.watermark {
 		return nil
 	}
@@ -48,7 +62,7 @@ func (s *Store) advanceWatermark(sequence uint64) error {
 	switch {
 	case err == nil:
 		s.watermark = next
-	case !isOutOfDescriptors(err):
+	case s.isBuffered() || !isOutOfDescriptors(err):
 		return fmt.Errorf("write the watermark of %s: %w", segmentFileName(seg.number), err)
 	}
 	return nil
