@@ -120,6 +120,9 @@ func New(cfg Config) (*Instance, error) {
 	in.hostBackoff = backoff.Exponential{Min: in.times.MinHostBackoff, Max: in.times.MaxHostBackoff}
 	in.tableTimeout.MaxFactor = 4 // a page has other reads to make
 	in.cfg.Engine.Schedule = &in.schedule
+	if cfg.Engine.Dir == "" && cfg.Engine.MountID == nil { // a user who sets Dir may rely on it after a power loss
+		in.cfg.Engine.MountID = dir.MountID
+	}
 	in.setUpResolver()
 
 	err := in.readBackup()

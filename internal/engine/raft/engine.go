@@ -179,7 +179,10 @@ type Events struct {
 	OnMembershipChange func()
 	// OnPeerLeft is called when another replica has sent a leave notice.
 	OnPeerLeft func()
-	// OnLogSync is called after each write to the log on disk, with the time that the write took to become durable.
+	// OnLogWrite is called after each write to the log, with the time for which the write has delayed an acknowledgment.
+	OnLogWrite func(took time.Duration)
+	// OnLogSync is called with the time that a write to the log took to become durable. For a log that is synced in the
+	// background, it is called with the duration of each sync.
 	OnLogSync func(took time.Duration)
 	// OnStream is called with a stream that another replica has opened. It may block. The stream is closed when it
 	// returns.

@@ -86,6 +86,18 @@ func (c *Config) Bind() (l net.Listener, err error) {
 // Network returns the network on which the replica dials.
 func (c *Config) Network() peer.Network { return peer.Network{Dial: c.Dial, Lookup: c.Lookup} }
 
+// cacheID implements raftlog.Factory.CacheID.
+func (c *Config) cacheID() string {
+	if c.BootID == "" || c.MountID == nil {
+		return ""
+	}
+	mount := c.MountID(c.Dir)
+	if mount == "" {
+		return ""
+	}
+	return c.BootID + " " + mount
+}
+
 func (c *Config) dirConfig() datadir.Config {
 	return datadir.Config{
 		Deployment: c.Deployment, Dir: c.Dir, Cluster: c.Cluster, Host: c.Host, ReplicaID: c.ReplicaID, DiskID: c.DiskID,

@@ -22,6 +22,10 @@ type Platform struct {
 	BootID       string // identifies the running kernel, which the containers of a machine share
 	NetNamespace uint64 // identifies the network namespace within that boot; 0 if it is unknown
 
+	// MountID identifies the mounted file system of a directory within that boot, or returns "". With an ID, the new log of
+	// a disposable replica is buffered: see package raftlog. An instance sets the function for a temporary directory.
+	MountID func(dir string) string
+
 	Disk        vfs.FS              // holds the log
 	SegmentSize int64               // size of a log segment in bytes
 	WrapFiles   func(vfs.FS) vfs.FS // wraps the file system of dragonboat's snapshots

@@ -221,7 +221,14 @@ func (r *Replica) handleStream(from uint64, s *peer.Stream) {
 	}
 }
 
-// onLogSync passes the duration of a log write to the event handler.
+// onLogWrite passes the duration of a log write to the event handler.
+func (r *Replica) onLogWrite(took time.Duration) {
+	if r.events.OnLogWrite != nil {
+		r.events.OnLogWrite(took)
+	}
+}
+
+// onLogSync passes the duration of a log sync to the event handler.
 func (r *Replica) onLogSync(took time.Duration) {
 	if r.events.OnLogSync != nil {
 		r.events.OnLogSync(took)

@@ -44,7 +44,7 @@ func (h host) Lag() raft.Lag {
 // Synced tells a replica that a write to its log took so long.
 func (s *Sim) Synced(id uint64, took time.Duration) {
 	s.Mu.Lock()
-	tell := s.Replicas[id].ev.OnLogSync
+	tell := s.Replicas[id].ev.OnLogWrite
 	s.Mu.Unlock()
 	tell(took)
 }
