@@ -47,6 +47,8 @@ func (w *fleet) happen(e Event) {
 		w.crash(e, d, w.take(pods, len(pods)))
 	case sameDirectory, unlistedGap, otherDirectory, olderCopy, reboot:
 		w.restartPods(e, d, pods)
+	case lostWrites:
+		w.loseWrites(e, d, pods)
 	case growThenCut:
 		w.growThenCut(d)
 	case lateRecord:

@@ -19,6 +19,9 @@ func TestHungDisk(t *testing.T) {
 	simulate(t, testenv.Sized(2, 1), playHungDisk, func(seed uint64) *Plan {
 		p := &Plan{Seed: seed, Replicas: 3, Groups: 1, Election: time.Second, TTL: 10 * time.Second, Span: time.Minute,
 			Features: []feature{discovery, strictTier, fastTier, longHolds}}
+		if seed%2 == 1 {
+			p.Features = append(p.Features, syncedLogs)
+		}
 		p.chooseNames(newDice(seed, "plan of the hung disk"))
 		return p
 	})

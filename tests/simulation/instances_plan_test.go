@@ -15,6 +15,7 @@ const (
 	longTTLs     feature = "long TTLs"     // of an hour
 	staysListed  feature = "stays listed"  // the instances have that option
 	mixedOptions feature = "mixed options" // but only some of them
+	syncedLogs   feature = "synced logs"   // as with an explicit Dir; otherwise the logs are buffered
 )
 
 // Graceful changes and faults of the list. None of them may cost another instance a lock.
@@ -46,9 +47,10 @@ const (
 	otherDirectory feature = "other directory" // a process without their directory runs in between
 	olderCopy      feature = "older copy"      // of the directory is put back
 	reboot         feature = "reboot"
+	lostWrites     feature = "lost writes" // see writeLosses
 )
 
-var restartFaults = []feature{sameDirectory, unlistedGap, otherDirectory, olderCopy, reboot}
+var restartFaults = []feature{sameDirectory, unlistedGap, otherDirectory, olderCopy, reboot, lostWrites}
 
 // lastShutdown records that the last ready instance shuts down. The cluster ends with it, and so do the remote clients' locks.
 const lastShutdown feature = "last shutdown"
@@ -72,6 +74,8 @@ var instanceOdds = []featureOdds{
 	{wrongList, .5, 2}, {secondDeployment, .2, 1}, {skewedClock, .25, 1}, {failingDisk, .25, 2}, {forcedDelete, .25, 1},
 
 	{sameDirectory, .2, 2}, {unlistedGap, .25, 2}, {otherDirectory, .15, 1}, {olderCopy, .15, 1}, {reboot, .15, 1},
+
+	{lostWrites, .2, 2}, {syncedLogs, .2, 0},
 }
 
 const (

@@ -46,6 +46,7 @@ func (w *fleet) restartPods(e Event, d dice, pods []*pod) {
 		})
 	case reboot:
 		each(crash)
+		each(w.losePower)
 		defer w.unlistFor(d, pick(d, nil, lost), gap)()
 		each(func(d dice, p *pod) { // by the new boot's clock, hardly any time may have passed
 			p.bootID, p.bootedAt = p.bootID+"+", p.bootedAt+pick(d, w.atLeast(gap), gap+time.Minute)

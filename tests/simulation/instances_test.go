@@ -50,6 +50,8 @@ type pod struct {
 	started moment // of its latest process
 	taken   bool   // an event has it to itself
 	disk    *lab.FailingDisk
+	cache   *lab.CachedDisk // below disk
+	mounts  int             // how often its volume was mounted again
 
 	roundTrip time.Duration // of its host, outside a burst
 
@@ -153,7 +155,8 @@ func (w *fleet) schedule(d dice) *pod {
 }
 
 func (w *fleet) scheduleOn(d dice, host *simnet.Host) *pod {
-	p := &pod{host: host, taken: true, disk: lab.NewFailingDisk(lab.MachineDisk), mayFound: !w.has(join)}
+	cache := lab.NewCachedDisk(lab.MachineDisk)
+	p := &pod{host: host, taken: true, disk: lab.NewFailingDisk(cache), cache: cache, mayFound: !w.has(join)}
 	var id int
 	w.note(func() {
 		w.created++
@@ -212,6 +215,10 @@ func (w *fleet) startInstance(p *pod) {
 	probe.InstallClock(&o, p.clock, func() time.Duration { return p.clock.Trust() - bootedAt })
 	probe.Overrides(&o).Platform.BootID = p.bootID
 	probe.Overrides(&o).Platform.NetNamespace = p.netNamespace
+	if !w.has(syncedLogs) { // as without Dir, but Close would remove a temporary directory, and it stands for a crash here
+		mount := fmt.Sprint("mount ", p.mounts)
+		probe.Overrides(&o).Platform.MountID = func(string) string { return mount }
+	}
 	probe.Seed(&o, l.dice.Uint64())
 	probe.Overrides(&o).Platform.InterfaceAddrs = func() ([]net.Addr, error) {
 		return []net.Addr{&net.IPNet{IP: p.host.IP().AsSlice(), Mask: net.CIDRMask(16, 32)}}, nil
