@@ -144,13 +144,20 @@ func New(cfg Config) (*Instance, error) {
 
 // Start starts the background goroutines.
 func (in *Instance) Start() {
-	in.Log.Info("starting", "cluster", in.Cluster, "peer_authentication", in.cfg.Engine.Auth.Mode())
+	in.Log.Info("starting", "cluster", in.Cluster, "peer_authentication", in.cfg.Engine.Auth.Mode(), "grants_wait_for_fsync", !in.buffersLog())
 	in.LogStop()
 	in.Goroutines.Go(in.listLoop)
 	in.Goroutines.Go(in.ownIPLoop)
 	in.Goroutines.Go(in.exchangeLoop)
 	in.Goroutines.Go(in.planLoop)
 	in.Goroutines.Go(in.recordLoop)
+}
+
+// buffersLog reports whether a new replica of this instance would acknowledge its writes without an fsync.
+func (in *Instance) buffersLog() bool {
+	e := in.cfg.Engine
+	e.Dir = in.dir.LockedPath()
+	return e.CacheID() != ""
 }
 
 // now reads the clocks for a rule or a transition. The lease clock comes first, since it reveals a pause of the process.

@@ -81,5 +81,8 @@ func (m mount) sysfsEntry(sys, driver string) (path string, inode uint64) {
 func isRecentKernel(release string) bool {
 	var major, minor int
 	_, _ = fmt.Sscanf(release, "%d.%d", &major, &minor) // an unknown release counts as 0.0
-	return major > 5 || major == 5 && minor >= 10
+	if major == 5 {
+		return minor >= 10
+	}
+	return major > 5
 }

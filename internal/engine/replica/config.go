@@ -86,8 +86,8 @@ func (c *Config) Bind() (l net.Listener, err error) {
 // Network returns the network on which the replica dials.
 func (c *Config) Network() peer.Network { return peer.Network{Dial: c.Dial, Lookup: c.Lookup} }
 
-// cacheID implements raftlog.Factory.CacheID.
-func (c *Config) cacheID() string {
+// CacheID names the page cache that holds Dir, or returns "" if the log must be synced. See raftlog.Factory.
+func (c *Config) CacheID() string {
 	if c.BootID == "" || c.MountID == nil {
 		return ""
 	}
