@@ -72,6 +72,16 @@ func (w *worker) discover(context.Context) ([]string, error) {
 	return l.answer(w.cfg.ID)
 }
 
+// chooseDirectory gives most instances a temporary directory, and so a buffered log. That directory is below the one
+// that the director empties. Every fourth instance keeps its Dir, and syncs its log.
+func (w *worker) chooseDirectory(o *quorumlock.Options) error {
+	if w.cfg.ID%4 == 0 {
+		return nil
+	}
+	o.Dir = ""
+	return errors.Join(os.MkdirAll(w.cfg.Dir, 0o700), os.Setenv("TMPDIR", w.cfg.Dir))
+}
+
 // rest pauses between two calls of an instance. Other workers do not rest.
 func (w *worker) rest(ctx context.Context) {
 	if w.cfg.Instances > 0 {

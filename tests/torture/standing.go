@@ -18,6 +18,9 @@ const watchHealing, watchReady = 10 * time.Millisecond, 100 * time.Millisecond
 func (w *worker) open(o quorumlock.Options) (err error) {
 	if w.cfg.Instances > 0 {
 		o.Discover, o.ElectionTimeout, o.SessionTTL = w.discover, instanceElectionTimeout, instanceTTL
+		if err := w.chooseDirectory(&o); err != nil {
+			return err
+		}
 		if w.node, err = quorumlock.Open(o); err == nil {
 			go w.watchInstance()
 		}
