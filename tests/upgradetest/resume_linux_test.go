@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/tests/upgradetest/protocol"
 )
@@ -16,29 +17,61 @@ import (
 // from the instance.json of the former version. The third instance is the witness, so a slow restart does not matter.
 func TestInstancesResumeTheirReplicas(t *testing.T) {
 	t.Parallel()
-	c := newInstances(t, protocol.Replica{Groups: 1})
-	majority, witness := c[:2], c[2]
-	c.start(t, r21f55865)
-	id := c.awaitVoters(t)
-
-	for _, version := range []*release{current, r21f55865} {
-		token := witness.nextToken("used")
-		for _, r := range majority {
-			testenv.Eventually(t, r.name+" has recorded its replica", r.hasRecordedReplica)
-		}
-		majority.kill()
-		majority.start(t, version)
-
-		require.Equal(t, id, c.awaitVoters(t), "%s has founded a new cluster", version.name)
-		logs := string(majority[0].child.ReadLog()) + string(majority[1].child.ReadLog())
-		require.Contains(t, logs, "INFO resuming the replica of the former process")
-		require.Greater(t, majority[0].nextToken("used"), token)
+	for name, isTemporary := range map[string]bool{"with Dir": false, "without Dir": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newInstances(t, protocol.Replica{Groups: 1, IsTemporary: isTemporary})
+			c.start(t, r21f55865)
+			id := c.awaitVoters(t)
+			for _, version := range []*release{current, r21f55865} {
+				require.Equal(t, id, c.restartMajority(t, version), "%s has founded a new cluster", version.name)
+				logs := string(c[0].child.ReadLog()) + string(c[1].child.ReadLog())
+				require.Contains(t, logs, "INFO resuming the replica of the former process")
+			}
+		})
 	}
+}
+
+// The release would not notice if a buffered log had lost its end, so it must not vote with such a log.
+func TestReleaseResumesNoBufferedLog(t *testing.T) {
+	t.Parallel()
+	if dir.MountID(t.TempDir()) == "" {
+		t.Skip("this machine syncs every log")
+	}
+	c := newInstances(t, protocol.Replica{Groups: 1, IsTemporary: true})
+	c.start(t, current)
+	id := c.awaitVoters(t)
+	require.Equal(t, id, c.restartMajority(t, current))
+	require.NotEqual(t, id, c.restartMajority(t, r21f55865))
+}
+
+// restartMajority kills the first two of three instances, and starts them with a version. It requires that the tokens
+// grow, and returns the ID of the cluster in which all vote afterward.
+func (c cluster) restartMajority(t *testing.T, version *release) (id string) {
+	t.Helper()
+	majority, witness := c[:2], c[2]
+	token := witness.nextToken("used")
+	for _, r := range majority {
+		testenv.Eventually(t, r.name+" has recorded its replica", r.hasRecordedReplica)
+	}
+	majority.kill()
+	majority.start(t, version)
+	id = c.awaitVoters(t)
+	require.Greater(t, majority[0].nextToken("used"), token)
+	return id
 }
 
 // hasRecordedReplica reports whether instance.json describes a replica. The instance writes that file in the background.
 func (r *replica) hasRecordedReplica() bool {
-	text, err := os.ReadFile(filepath.Join(r.Dir, "instance.json"))
+	path := filepath.Join(r.Dir, "instance.json")
+	if r.IsTemporary {
+		paths, _ := filepath.Glob(filepath.Join(r.Dir, "*", "instance.json")) // the pattern is valid
+		if len(paths) != 1 {
+			return false
+		}
+		path = paths[0]
+	}
+	text, err := os.ReadFile(path)
 	if err != nil {
 		return false
 	}

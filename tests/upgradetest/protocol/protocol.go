@@ -12,6 +12,7 @@ type Replica struct {
 	Peers           []string          // since 0652077; if set, ID and Members are ignored
 	ListFile        string            // since 6691710f; if set, it is an instance, and discovers the addresses in this file
 	Dir, Restore    string
+	IsTemporary     bool // the instance has no Options.Dir, and its temporary directory is below Dir
 	Groups          int
 	TTL             time.Duration
 	SnapshotEntries uint64 // 0 for the default

@@ -57,6 +57,12 @@ func (d *Driver) Open(r protocol.Replica, _ *protocol.None) (err error) {
 	if r.ListFile != "" {
 		useDiscover(&options, r.ListFile)
 	}
+	if r.IsTemporary {
+		options.Dir = ""
+		if err := os.Setenv("TMPDIR", r.Dir); err != nil {
+			return err
+		}
+	}
 	if dir := r.Auth.TLSDir; dir != "" {
 		options.TLS = &quorumlock.TLSFiles{Cert: dir + "/tls.crt", Key: dir + "/tls.key", CA: dir + "/ca.crt"}
 	}
