@@ -28,10 +28,11 @@ services:
     environment:
       QUORUMLOCK_DISCOVER: app:7000
       QUORUMLOCK_SECRET: ${QUORUMLOCK_SECRET:?put a secret from openssl rand -base64 32 into examples/service/.env}
-      QUORUMLOCK_DIR: /quorumlock # the image has no /tmp. Use no named volume, which the containers would share
       HTTP: ":8080"
       LEDGER: /ledger/ledger.db
-    volumes: ["ledger:/ledger"]
+    volumes:
+      - ledger:/ledger
+      - /tmp # for the Raft log. Use no named volume, which the containers would share
     ports: ["127.0.0.1::8080"] # a free port for each container
 
 volumes: {ledger: }

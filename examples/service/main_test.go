@@ -170,10 +170,9 @@ func TestScaledComposeService(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, o.Secrets, 1)
 		require.Equal(t, name+":7000", s.Environment["QUORUMLOCK_DISCOVER"])
-		require.NotEmpty(t, o.Dir)
+		require.Empty(t, o.Dir, "each grant would wait for an fsync")
 		shared := path.Dir(s.Environment["LEDGER"])
-		require.Equal(t, []string{"ledger:" + shared}, s.Volumes)
-		require.NotContains(t, o.Dir, shared)
+		require.Equal(t, []string{"ledger:" + shared, "/tmp"}, s.Volumes)
 	}
 }
 
