@@ -12,16 +12,20 @@ import (
 	"github.com/quorumlock/quorumlock"
 )
 
-// instancesJob measures an application of five processes with the callers inside them, deployed in four ways.
+// instancesJob measures an application of five processes with the callers inside them, deployed in five ways.
 const instancesJob = "instances"
 
 // The systems of this job.
 const (
-	discoverName    = "quorumlock-discover" // with Options.Discover
-	secretName      = "quorumlock-secret"   // with Options.Discover and Options.Secrets
-	peersName       = "quorumlock-peers"    // with Options.Peers
-	sharedRedisName = "redis-shared"        // with a rueidis client each, of one server
+	discoverName    = "quorumlock-discover"  // with Options.Discover
+	secretName      = "quorumlock-secret"    // with Options.Discover and Options.Secrets
+	slowSyncName    = "quorumlock-fsync+2ms" // with Options.Discover, and addedSyncTime more for each fsync of the log
+	peersName       = "quorumlock-peers"     // with Options.Peers
+	sharedRedisName = "redis-shared"         // with a rueidis client each, of one server
 )
+
+// addedSyncTime makes the disk of slowSyncName about as slow as a network volume.
+const addedSyncTime = 2 * time.Millisecond
 
 // fewInstanceCallers is fewCallers rounded up, so that each process has as many.
 const fewInstanceCallers = 65
@@ -47,6 +51,7 @@ func (b *bench) instances(ctx context.Context) {
 		add(peersName) // first, so that it is measured idle while the new cluster of Discover grants nothing
 		add(discoverName)
 		add(secretName)
+		add(slowSyncName)
 	}
 	var redis string
 	if b.has(rueidisName) {
@@ -89,8 +94,12 @@ func (b *bench) deploy(ctx context.Context, d deployment, redis string) error {
 	if err != nil {
 		return err
 	}
+	system, with := d.system, ""
+	if system == slowSyncName {
+		system, with = discoverName, withSlowDisk
+	}
 	for id := range members {
-		c, err := b.launch(ctx, d.system, fmt.Sprint(d.system, "-", id), order{ID: id, Members: members, Web: redis})
+		c, err := b.launch(ctx, system, fmt.Sprint(d.system, "-", id), order{ID: id, Members: members, Web: redis, With: with})
 		if err != nil {
 			return err
 		}
@@ -99,7 +108,15 @@ func (b *bench) deploy(ctx context.Context, d deployment, redis string) error {
 	return nil
 }
 
-func (d deployment) has(t tier) bool { return d.system != sharedRedisName || t == fastTier }
+func (d deployment) has(t tier) bool {
+	switch d.system {
+	case sharedRedisName:
+		return t == fastTier
+	case slowSyncName:
+		return t == strictTier
+	}
+	return true
+}
 
 // places returns one process for each place at which a single caller can be.
 func (d deployment) places(ctx context.Context) (at map[string]uint64, err error) {
@@ -128,6 +145,9 @@ func (b *bench) idleInstances(ctx context.Context, d deployment) error {
 	}
 	if _, err := d.askAll(ctx, func(id uint64) order { return order{Do: "join", ID: id} }); err != nil {
 		return err
+	}
+	if d.system == slowSyncName { // only its strict locks are of interest
+		return nil
 	}
 	wait(ctx, b.plan.idle/2)
 	at, err := d.places(ctx)
@@ -220,6 +240,8 @@ func (rs *rows) instanceFigures() (fs []figure) {
 			rs.over(&fs, name+"_vs_peers", what+", to Peers", r.key(), "pairs_per_s", key{r.Job, peersName, r.Callers, 0, r.Where}, "pairs_per_s", toPeers)
 			rs.over(&fs, name+"_secret_vs_plaintext", what+" and a secret, to without",
 				key{r.Job, secretName, r.Callers, 0, r.Where}, "pairs_per_s", r.key(), "pairs_per_s", least(0.85))
+			rs.over(&fs, name+"_slow_fsync_vs_usual", what+" and 2 ms more for each fsync, to without",
+				key{r.Job, slowSyncName, r.Callers, 0, r.Where}, "pairs_per_s", r.key(), "pairs_per_s", least(0.95))
 			rs.over(&fs, name+"_vs_redis", what+", to one Redis", r.key(), "pairs_per_s", key{r.Job, sharedRedisName, r.Callers, 0, r.Where}, "pairs_per_s", toRedis)
 		default:
 			for _, p := range []string{"p50", "p99"} {

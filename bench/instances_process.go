@@ -4,32 +4,54 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/discovery/dir"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
 // An instanceSystem is one of five processes of an application that embeds the library.
-type instanceSystem struct{ node *quorumlock.Node }
+type instanceSystem struct {
+	node        *quorumlock.Node
+	description string
+}
 
 // startInstance does not wait for a quorum, since the other processes may start later: see joinTurn.
 func startInstance(o order) (system, error) {
 	addresses := slices.Sorted(maps.Values(o.Members))
-	options := quorumlock.Options{Address: o.Members[o.ID], Dir: o.Dir, Cluster: "bench"}
+	options := quorumlock.Options{Address: o.Members[o.ID], Cluster: "bench"}
+	description := "five processes, each grant waits for an fsync"
 	if o.System == peersName {
 		options.Peers = addresses
+		options.Dir = o.Dir
 	} else {
 		options.Discover = func(context.Context) ([]string, error) { return slices.Clone(addresses), nil }
+		// The temporary directory must be on the disk of the other systems, and be removed with their files.
+		if err := os.Setenv("TMPDIR", o.Dir); err != nil {
+			return nil, err
+		}
+		description = "five processes, default options, no grant waits for an fsync"
+		if dir.MountID(o.Dir) == "" {
+			description = "five processes, default options, each grant waits for an fsync on this file system"
+		}
 	}
 	if o.System == secretName {
 		options.Secrets = []string{"the secret of a cluster that only measures"}
 	}
+	if o.With == withSlowDisk {
+		disk := lab.NewSlowDisk()
+		disk.SetSyncDelay(addedSyncTime)
+		probe.Overrides(&options).Platform.Disk = disk
+	}
 	node, err := quorumlock.Open(options)
-	return instanceSystem{node}, err
+	return instanceSystem{node, description}, err
 }
 
-func (s instanceSystem) about() string { return "five processes, default options, fsync" }
+func (s instanceSystem) about() string { return s.description }
 func (s instanceSystem) stop()         {}
 
 func (s instanceSystem) lockers(_ context.Context, n int, _ string, _ bool) ([]locker, error) {
