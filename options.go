@@ -123,7 +123,11 @@ type Options struct {
 
 	// Dir is the directory for the log and the snapshots. Only one process at a time may use it, always with the same
 	// ReplicaID, Cluster and Host. If Dir is deleted while the replica runs, the process is stopped when the next
-	// snapshot is due. With Discover, nothing in it has to last, and the default is a temporary directory.
+	// snapshot is due. With Dir, every grant of a strict lock waits for an fsync on a majority of the voters.
+	//
+	// With Discover, nothing in Dir has to last, and the default is a temporary directory. No grant then waits for an
+	// fsync, if that directory is on ext4, XFS or tmpfs under Linux 5.10 or later. So leave Dir empty, and set TMPDIR to
+	// choose the volume. See https://github.com/quorumlock/quorumlock/blob/main/docs/SIZING.md#fsync.
 	Dir string
 
 	// Deployment.
@@ -236,7 +240,8 @@ type Options struct {
 	SessionTTL time.Duration
 
 	// ElectionTimeout is how long a leader may be silent before the other replicas elect a new one. It must be the same
-	// on all replicas, at least three times the slowest fsync of their disks, and at least 100 ms. Default: 1 s.
+	// on all replicas, and at least 100 ms. Where grants wait for an fsync (see Dir), it must also be at least three
+	// times the slowest fsync. Default: 1 s.
 	ElectionTimeout time.Duration
 
 	// Quotas limit the acquires of this process. Acquire returns ErrQuota if it would exceed a quota. There may be one

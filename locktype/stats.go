@@ -17,7 +17,7 @@ type Stats struct {
 	Batches   Histogram // commands in each batch (a log entry that carries this process's calls)
 	Proposals Histogram // time from proposing a batch until this replica applied it
 	Applies   Histogram // time to apply the entries that the Raft engine delivered together
-	Syncs     Histogram // time from a write to this replica's log until it was durable
+	Syncs     Histogram // time from a write to this replica's log until it was durable; for a log that is synced in the background, the time of each sync
 
 	LateRenewals  uint64 // how often a session went unrenewed for 0.35 TTL, half of the time for which a renewal lets it use its locks; see Options.OnJeopardy
 	Expiries      uint64 // expired sessions of any process; with several groups, a session counts once per group
