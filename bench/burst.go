@@ -12,7 +12,7 @@ import (
 const burstJob = "burst"
 
 // calmShare is the share of a burst's rate that follows the burst.
-const calmShare = 0.1
+const calmShare = 0.05
 
 // burstEvents name the figures of each event.
 var burstEvents = []struct{ name, event string }{
@@ -38,6 +38,9 @@ func (b *bench) burstClients(ctx context.Context, c *cluster, event string) erro
 		return err
 	}
 	n := b.plan.clients
+	if event == crowdJoins { // as in the job surge, whose crowd has the plan's number of clients
+		n = max(n/4/b.plan.crowds, 1) * b.plan.crowds
+	}
 	clients, err := b.gather(ctx, c, clientsName, "clients-burst-", n)
 	if err != nil {
 		return err
@@ -55,8 +58,10 @@ func (b *bench) burstClients(ctx context.Context, c *cluster, event string) erro
 	s := stage{c, clients, row{Job: burstJob, System: quorumlockName, Callers: n, Locks: n}}
 	t := trial{amount: amount{b.plan.burstRate, fastShare}, event: event, length: b.plan.death}
 	t.tail = b.recoveryTail(s, amount{calmShare * t.rate, fastShare})
+	t.tail.GiveUp = true // the load has not gone while its calls are waiting
 	switch event {
 	case crowdJoins:
+		t.rate /= 2 // about the peak
 		return b.connectAmid(ctx, s, t)
 	case leaderDies:
 		return b.killAmid(ctx, s, t)

@@ -44,6 +44,9 @@ func (b *bench) connectAmid(ctx context.Context, s stage, t trial) error {
 		}
 		took := slices.Max(got.Times)
 		values["connect_s"], values["connect_errors"] = took.Seconds(), got.Values["errors"]
+		if t.tail.GiveUp { // the load is a burst of its own
+			return max(took, t.length), nil
+		}
 		return took, nil
 	}
 	_, err = b.offered(ctx, s, t)
