@@ -189,7 +189,7 @@ func (rt *ReplicaTier) connect(ctx context.Context, h protocol.SlotHello, to uin
 func (rt *ReplicaTier) cancelWhen(ctx context.Context, cancel func(), condition func() bool) {
 	replica := rt.replica
 	replica.Go(func() {
-		for replica.Sleep(replica.ElectionTimeout/20, ctx.Done()) && ctx.Err() == nil {
+		for replica.Sleep(replica.ElectionTimeout/20+replica.Scheduling.Slack(4 /* wakeups */), ctx.Done()) && ctx.Err() == nil {
 			if condition() {
 				cancel()
 				return

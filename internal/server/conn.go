@@ -55,6 +55,7 @@ type clientConn struct {
 	outbox           []outboxItem
 	spareOutbox      []outboxItem               // reusable backing array for outbox
 	spareNotices     outboxItem                 // reusable buffers for notices
+	isAskedToMove    bool                       // the client was told that this replica is slow
 	writing          bool                       // a goroutine is draining the outbox
 	outboxBytes      int                        // approximate size of outbox
 	skippedAt        time.Duration              // the uptime at which a full bundle first left its pending entry behind, or 0
@@ -90,23 +91,10 @@ func (cc *clientConn) cancelWith(ctx context.Context, cause func() error) {
 	cc.stopWatching = append(cc.stopWatching, context.AfterFunc(ctx, func() { cc.cancel(cause()) }))
 }
 
-// handshakeWakeups is the number of times that a server waits for a CPU during a handshake.
-const handshakeWakeups = 16
-
-// limitHandshake cancels the connection unless stop is called within the handshake's timeout. A starved server allows more
-// time, since the client would only return with another handshake.
+// limitHandshake cancels the connection unless stop is called within the handshake's limit.
 func (cc *clientConn) limitHandshake() (stop func()) {
-	srv := cc.srv
-	ctx, cancel := context.WithCancel(context.Background())
-	timer := srv.Clock.AfterFunc(protocol.HandshakeTimeout(srv.ElectionTimeout), func() {
-		if srv.Sleep(srv.Scheduling.Slack(handshakeWakeups), ctx.Done()) && ctx.Err() == nil {
-			cc.cancel(errHandshakeTimeout)
-		}
-	})
-	return func() {
-		timer.Stop()
-		cancel()
-	}
+	timer := cc.srv.Clock.AfterFunc(protocol.HandshakeLimit(cc.srv.ElectionTimeout), func() { cc.cancel(errHandshakeTimeout) })
+	return func() { timer.Stop() }
 }
 
 // close ends the connection after its last frame was handled, and waits for its goroutines. It returns the first reason

@@ -43,15 +43,6 @@ func (s *Server) BroadcastOutage() {
 	s.groups[0].broadcastStatusLocked()
 }
 
-// SetSlow notifies all clients whether this replica is much slower than another. If so, clients switch replicas if
-// they can.
-func (s *Server) SetSlow(slow bool) {
-	s.Mu.Lock()
-	defer s.Mu.Unlock()
-	s.slow = slow
-	s.groups[0].broadcastStatusLocked()
-}
-
 // sendSnapshot calls sendSnapshotLocked for a new connection. All clients of a dead replica reconnect at once, and the
 // state machine's lock goes to the longest waiter. snapshotMu lets only one connection wait for that lock, so that a
 // log entry with lease renewals, which are urgent, is delayed by at most one snapshot.
@@ -200,13 +191,13 @@ func (g *serverGroup) heldErrorLocked(state lockfsm.View, name string) *locktype
 // The caller must hold srv.Mu.
 func (g *serverGroup) broadcastStatusLocked() {
 	for _, cc := range g.srv.conns {
-		cc.enqueueLocked(outboxItem{frame: g.statusFrameLocked()})
+		cc.enqueueLocked(outboxItem{frame: g.statusFrameLocked(cc)})
 	}
 }
 
-func (g *serverGroup) statusFrameLocked() []byte {
+func (g *serverGroup) statusFrameLocked(cc *clientConn) []byte {
 	leader, term := g.LeaderLocked()
 	return protocol.JSONFrame(protocol.FrameLeader, protocol.LeaderNotice{
-		Group: g.Index, Replica: leader, Term: term, Outage: g.srv.local.Manager.OutageSummary(), Slow: g.srv.slow,
+		Group: g.Index, Replica: leader, Term: term, Outage: g.srv.local.Manager.OutageSummary(), Slow: cc.isAskedToMove,
 	})
 }

@@ -29,10 +29,12 @@ type Server struct {
 	meter       link.Meter     // counts the bytes sent and received on links
 	snapshotMu  sync.Mutex     // held while a new link gets its snapshot; taken before all other locks
 
+	slotHandshakes handshakeGate // for links to slots, which a replica relays and a slot serves
+
 	// Env.Mu guards the fields below.
 	conns      map[uint64]*clientConn // established links, by the number that the cluster assigned to each client
 	numClients int                    // the number of links, including those in their handshake
-	slow       bool                   // this replica's CPU or disk delays far exceed a peer's, so clients should switch
+	slowEnded  chan struct{}          // closed when this replica is no longer slow; nil while it is not
 }
 
 // A tierBackend is the part of a server that differs between a Replica and a Slot.
@@ -68,7 +70,7 @@ type serverGroup struct {
 
 func newServer(ls *local.State, tenants *tenant.Registry, reader protocol.Reader, backend tierBackend) *Server {
 	srv := &Server{
-		Env: ls.Env, backend: backend, local: ls, reader: reader, tenants: tenants, warnLimiter: rate.Sometimes{First: 10, Interval: time.Second},
+		slotHandshakes: newHandshakeGate(), Env: ls.Env, backend: backend, local: ls, reader: reader, tenants: tenants, warnLimiter: rate.Sometimes{First: 10, Interval: time.Second},
 		conns: make(map[uint64]*clientConn),
 	}
 	for _, g := range ls.Groups {

@@ -61,9 +61,14 @@ func (sl *Slot) Serve(caller *link.Caller, open *protocol.SlotOpen, stream link.
 		done(err)
 		return
 	}
-	if open != nil {
+	if !caller.Replica { // there are few replicas, and their links carry the renewals of lock-service sessions
+		err = sl.slotHandshakes.pass(cc.ctx)
+	}
+	switch {
+	case err != nil:
+	case open != nil:
 		err = sl.open(cc, open)
-	} else {
+	default:
 		err = cc.awaitHandshake()
 	}
 	client := slotConsumer{cc, done}

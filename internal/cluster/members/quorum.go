@@ -13,6 +13,9 @@ import (
 // of the lock service, which serves clients in other languages. This file decides when the quorum counts as lost. Lock
 // safety does not depend on this decision. See docs/design/sessions.md for the timing.
 
+// electionWakeups is the number of times that replicas wait for a CPU during an election.
+const electionWakeups = 16
+
 // A quorumMonitor holds the state that distinguishes a lost quorum from an ordinary election.
 type quorumMonitor struct {
 	leaderless chan struct{} // signaled when a group loses its leader
@@ -70,7 +73,9 @@ func (m *Monitor) checkQuorum() (quorum context.Context, undecided bool) {
 	// too few voters by then, the quorum is lost. Otherwise the voters may be failing to elect a leader, or following
 	// one that this replica cannot reach, so the quorum counts as lost only after two thirds of UnreachableTimeout,
 	// which allows for several elections.
-	switch elapsed := m.Uptime() - q.unavailableSince; {
+	//
+	// An election among starved replicas takes longer, and the handshakes of rejected callers would prolong it.
+	switch elapsed := m.Uptime() - q.unavailableSince - m.Scheduling.Slack(electionWakeups); {
 	case q.ctx.Err() != nil:
 	case elapsed >= m.UnreachableTimeout()*2/3, elapsed >= m.ElectionTimeout/2 && !m.recentQuorumContact():
 		q.cancel(m.NoQuorum())

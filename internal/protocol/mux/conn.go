@@ -43,6 +43,9 @@ type Config struct {
 	// such a reply. If it is nil, no message waits.
 	ReplyDelay time.Duration
 	IsReply    func(msg []byte) bool
+	// OnAnswer is called at the dialing end with the final value of AckWait, when a frame ends that wait. It must not block or
+	// use the Conn. It may be nil.
+	OnAnswer func(waited time.Duration)
 }
 
 // A Conn is one end of a multiplexed connection. The goroutine that reads the link must pass its frames to Deliver, and
@@ -146,6 +149,9 @@ func (c *Conn) Serve(ctx context.Context, receive func() ([]byte, error)) {
 func (c *Conn) Deliver(frame []byte) (records int, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if !c.ackWaitStart.IsZero() && c.cfg.OnAnswer != nil {
+		c.cfg.OnAnswer(time.Since(c.ackWaitStart))
+	}
 	c.ackWaitStart, c.sentSinceRecv, c.corked = time.Time{}, 0, true
 	for rest := frame[1:]; len(rest) > 0 && err == nil && !c.closed; records++ {
 		var r record

@@ -14,7 +14,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/server"
-	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -100,18 +99,16 @@ func TestAbandonedHelloOfAnOlderVersion(t *testing.T) {
 	})
 }
 
-func TestStarvedReplicaAllowsALongerHandshake(t *testing.T) {
-	for delay, extra := range map[time.Duration]time.Duration{0: 0, 50 * time.Millisecond: 800 * time.Millisecond} {
-		simtest.RunWithAddressBook(t, delay.String(), func(t *testing.T, b *simtest.AddressBook) {
-			b.Lead(b.Cluster(func(o *quorumlock.Options) { probe.InstallSchedulingDelay(o, func() time.Duration { return delay }) })[1])
-			b.Way.SetReachable(1)
-			s, err := b.Way.Dial(t.Context())
-			require.NoError(t, err)
-			defer s.Close()
-			began := time.Now()
-			_, err = s.Receive()
-			require.Error(t, err)
-			require.Equal(t, protocol.HandshakeTimeout(0)+extra, time.Since(began))
-		})
-	}
+func TestReplicaAllowsASlowHandshakeButNoEndlessOne(t *testing.T) {
+	simtest.RunWithAddressBook(t, "no hello", func(t *testing.T, b *simtest.AddressBook) {
+		b.Lead(b.Cluster(func(*quorumlock.Options) {})[1])
+		b.Way.SetReachable(1)
+		s, err := b.Way.Dial(t.Context())
+		require.NoError(t, err)
+		defer s.Close()
+		began := time.Now()
+		_, err = s.Receive()
+		require.Error(t, err)
+		require.Equal(t, 16*quorumlock.DefaultElectionTimeout, time.Since(began))
+	})
 }
