@@ -73,8 +73,7 @@ func (c *Conn) InContact(group int) bool {
 	return leader != 0 && c.Linked()
 }
 
-// RoundTrip implements session.Backend. It returns 0: a client does not measure round trips, and retries after an
-// election timeout.
+// RoundTrip implements session.Backend. It returns 0: a client retries after a backoff.
 func (c *Conn) RoundTrip(int) time.Duration { return 0 }
 
 // Leader returns the leader and term of a group, as last reported by the server.

@@ -105,14 +105,12 @@ func (t *clusterTracker) startAttempt(lastRenewal time.Duration) *protocol.Clust
 	return nil
 }
 
-// recordDial records the cluster of an instance that the current attempt has reached and that hosts no replica. It
-// returns its arguments.
-func (t *clusterTracker) recordDial(s link.Stream, err error) (link.Stream, error) {
+// recordFailure records the cluster of an instance that the latest attempt has reached and that hosts no replica.
+func (t *clusterTracker) recordFailure(err error) {
 	if e := new(link.NoReplicaError); errors.As(err, &e) {
 		cluster := protocol.ClusterRef{Name: e.Cluster, ID: e.ClusterID}
 		t.recordAttempt(cluster, t.binding.Load().cluster == cluster)
 	}
-	return s, err
 }
 
 // clusterOf returns the cluster that sent a welcome.
@@ -126,10 +124,16 @@ func (t *clusterTracker) matches(w *protocol.Welcome) bool {
 	return !w.Foreign && (own.Name == "" || w.Cluster == own.Name) && (own.ID == "" || w.ClusterID == own.ID)
 }
 
-// recordAttempt records the cluster that the current attempt has reached, and whether it is the client's.
+// recordAttempt records the cluster that an attempt has reached, and whether it is the client's. A late answer counts for
+// the latest attempt, and never hides an answer of the client's own cluster.
 func (t *clusterTracker) recordAttempt(cluster protocol.ClusterRef, isOwnCluster bool) {
+	if len(t.attempts) == 0 {
+		return
+	}
 	result := &t.attempts[len(t.attempts)-1]
-	if result.own = isOwnCluster; !isOwnCluster {
+	if isOwnCluster {
+		*result = attemptResult{own: true}
+	} else if !result.own {
 		result.foreign = cluster
 	}
 }

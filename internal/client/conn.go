@@ -41,6 +41,9 @@ type Conn struct {
 	retryNow   chan struct{} // ends the wait between two attempts to connect; may be nil
 	isInstance bool          // an instance logs outages and new clusters itself
 
+	assumedElectionTimeout time.Duration // the configured one, which counts until the first welcome
+	attempts               attemptSet
+
 	// Only the goroutine that connects, of which there is one at a time, writes these fields.
 	hello            protocol.Hello
 	shortLinkBackoff backoff.Exponential // advances with each consecutive link that ends at once
@@ -90,8 +93,8 @@ func newConn(cfg proc.Config, hooks clientHooks) *Conn {
 	if cfg.Scheduling == nil {
 		cfg.Scheduling = proc.NewSchedulingMeter(nil)
 	}
-	return &Conn{
-		hooks: hooks, jitter: cfg.Jitter, scheduling: cfg.Scheduling, log: cfg.Log,
+	c := &Conn{
+		hooks: hooks, jitter: cfg.Jitter, scheduling: cfg.Scheduling, log: cfg.Log, assumedElectionTimeout: cfg.ElectionTimeout,
 		pending: make(map[uint64]chan protocol.Response), shortLinkBackoff: backoff.Default(), querySem: semaphore.NewWeighted(protocol.MaxQueries),
 		hello: protocol.Hello{
 			Secret: newSecret(), TTL: min(cfg.SessionTTL.Truncate(time.Millisecond), limits.MaxClientTTL),
@@ -99,6 +102,9 @@ func newConn(cfg proc.Config, hooks clientHooks) *Conn {
 			Level:    cfg.MaxLevel, // the highest feature level (log format version) that this process supports
 		},
 	}
+	c.attempts.linkedReplica = c.linkedReplica
+	c.attempts.welcomed = make(chan struct{}, 1)
+	return c
 }
 
 func newSecret() []byte {
@@ -116,6 +122,7 @@ func (c *Conn) open(ctx context.Context, cfg proc.Config, quotas []locktype.Quot
 	}
 	l, err := c.connect(ctx, h)
 	if err != nil {
+		_ = c.attempts.cancelAll()
 		return l, nil, err
 	}
 	if l.welcome.TTL > 0 { // the cluster may have registered the client with a shorter TTL
@@ -131,6 +138,7 @@ func (c *Conn) open(ctx context.Context, cfg proc.Config, quotas []locktype.Quot
 		quota.Check(errorf, quotas)
 	}); err != nil {
 		l.stream.Close()
+		_ = c.attempts.cancelAll()
 		return l, nil, fmt.Errorf("%w: %w", errs.ErrOptions, err)
 	}
 	return l, proc.New(cfg), nil
@@ -162,6 +170,7 @@ func (c *Conn) closeLink() {
 	if stream := c.Current(); stream != nil {
 		stream.Close()
 	}
+	_ = c.attempts.cancelAll()
 }
 
 // serveLink makes l the current link, and arranges for its replacement when it ends. It first starts a new incarnation

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"log/slog"
 
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
@@ -40,15 +41,15 @@ func (d *slotDialer) dialHosted(ctx context.Context, hosted *HostedReplica, bind
 	}}, nil
 }
 
-// maybeMoveToHosted moves the main link to the hosted replica, and reports whether it did. An instance connects before it
-// hosts one, so all would stay at the founder. It moves once for each replica, since it leaves only a faulty one.
-func (c *Client) maybeMoveToHosted(stream link.Stream) bool {
+// hostedMove returns the move of the main link to the hosted replica, if that is due. An instance connects before it hosts
+// one, so all would stay at the founder. It moves once for each replica, since it leaves only a faulty one.
+func (c *Client) hostedMove(l *mainLink) *move {
 	hosted := c.hostedReplica(c.cluster.binding.Load())
 	if hosted == nil || c.triedHosted.Load() == hosted.Lifetime || !hosted.IsVoter() {
-		return false
+		return nil
 	}
-	if c.triedHosted.Store(hosted.Lifetime); link.IsPipe(outboxOf(stream).Stream) {
-		return false
+	if c.triedHosted.Store(hosted.Lifetime); link.IsPipe(outboxOf(l.stream).Stream) {
+		return nil
 	}
-	return c.switchReplica(stream, hosted.DialMain, c.Manager.ElectionTimeout, "moving to this instance's own replica", func() bool { return true })
+	return &move{message: "moving to this instance's own replica", level: slog.LevelInfo, dial: hosted.DialMain}
 }

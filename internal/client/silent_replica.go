@@ -1,12 +1,9 @@
 package client
 
 import (
-	"context"
-	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
@@ -16,6 +13,7 @@ type silenceDetector struct {
 	conn      *muxConn      // nil if the replica is too old to answer pings
 	received  atomic.Bool   // a frame has arrived since the last poll
 	snapshots atomic.Int64  // number of snapshots received
+	heardAt   atomic.Int64  // the uptime of the last poll that found a new frame
 	pingedAt  time.Duration // the uptime at which the unanswered ping was sent, or 0
 }
 
@@ -30,6 +28,7 @@ func (d *silenceDetector) poll(now time.Duration, isAwaited func() bool) time.Du
 	switch {
 	case d.received.Swap(false):
 		d.pingedAt = 0
+		d.heardAt.Store(int64(now))
 	case d.pingedAt != 0:
 		return now - d.pingedAt
 	case d.conn == nil:
@@ -43,10 +42,8 @@ func (d *silenceDetector) poll(now time.Duration, isAwaited func() bool) time.Du
 	return 0
 }
 
-// maybeLeaveSilentReplica closes the link if another replica answers in far less time than a ping has been unanswered,
-// and reports whether it did. A path that has become slow for all replicas is no reason to leave. timeLeft returns the time
-// until the link's renewals time out.
-func (c *Client) maybeLeaveSilentReplica(stream link.Stream, d *silenceDetector, timeLeft func() time.Duration) bool {
+// isSilent reports whether a ping has been unanswered for much longer than answers have taken lately.
+func (c *Client) isSilent(d *silenceDetector) bool {
 	m := c.Manager
 	silence := d.poll(m.Uptime(), func() bool {
 		// A large frame in transit looks like silence: a snapshot, or a response without flow control.
@@ -56,43 +53,10 @@ func (c *Client) maybeLeaveSilentReplica(stream link.Stream, d *silenceDetector,
 		if c.hasQueries() {
 			return d.conn.revision >= 1
 		}
-		return m.AwaitsServer() || d.conn.AckWait() > 0
+		return m.AwaitsServer() || m.IsRenewalLate() || d.conn.AckWait() > 0
 	})
 	if silence == 0 {
 		return false
 	}
-	c.mu.Lock()
-	expected := 2 * c.handshakeTime
-	c.mu.Unlock()
-	expected = max(expected, m.ElectionTimeout/2) + 2*m.CongestedRoundTrip() + c.scheduling.Slack(ackWakeups)
-	if silence <= expected || !c.switcher.due(m.Uptime(), m.ElectionTimeout) {
-		return false
-	}
-	return c.switchReplica(stream, c.cluster.dialer.Dial, min(silence/2, timeLeft()), "the replica does not respond: trying the next", func() bool {
-		return c.anyReplicaAnswers(min(silence/2, timeLeft())) && !d.received.Load()
-	})
-}
-
-// anyReplicaAnswers reports whether a handshake succeeds in time. A dial alone may take no round trip. It tries two addresses,
-// since one may be the silent replica's.
-func (c *Client) anyReplicaAnswers(timeout time.Duration) bool {
-	ctx, cancel := context.WithTimeout(c.Manager.Ctx, timeout)
-	defer cancel()
-	var answered atomic.Bool
-	var probes sync.WaitGroup
-	for range 2 {
-		probes.Go(func() {
-			s, err := c.cluster.dialForFastTier(ctx)
-			if err != nil {
-				return
-			}
-			context.AfterFunc(ctx, s.Close)
-			if _, err := muxHandshake(s, c.cluster.binding.Load()); err == nil {
-				answered.Store(true)
-				cancel()
-			}
-		})
-	}
-	probes.Wait()
-	return answered.Load()
+	return silence > max(2*c.lastHandshakeTime(), m.ElectionTimeout/2)+2*c.slowRoundTrip()+c.scheduling.Slack(ackWakeups)
 }

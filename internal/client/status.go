@@ -1,6 +1,8 @@
 package client
 
 import (
+	"time"
+
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/locktype"
@@ -36,5 +38,12 @@ func (c *Client) logHealth(assess func(health.Observation) health.Report) {
 	m := c.Manager
 	poll := func() health.Report { return assess(c.Observe()) }
 	warn := func(r health.Report) { health.WarnNoQuorum(m.Log, r) }
-	health.LogChanges(m.Env, m.SleepAndSampleSparsely, poll, warn, nil /* hasShutDown */)
+	sleep := func(d time.Duration) bool {
+		timers := 3
+		if m.WasOverloaded() { // each timer wakes the process
+			timers = 1
+		}
+		return m.SleepAndSampleSparsely(d, timers)
+	}
+	health.LogChanges(m.Env, sleep, poll, warn, nil /* hasShutDown */)
 }

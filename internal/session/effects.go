@@ -54,7 +54,7 @@ func (g *Group) handleOwnEffectLocked(e *lockfsm.Effect, src effectDetails) {
 		// In the in-memory fast tier, one replica serves each slot (shard) under a lease. RequestSeq carries the
 		// milliseconds left of that lease.
 		renewalNumber, slotLeaseLeft := e.N, time.Duration(e.RequestSeq)*time.Millisecond
-		if g.renewals.ack(renewalNumber) {
+		if g.ackRenewalLocked(renewalNumber) {
 			g.manager.leasePolicy.onRenewalLocked(g, slotLeaseLeft)
 		}
 	case lockfsm.BatchApplied:

@@ -79,6 +79,7 @@ func (m *RemoteManager) InitSequencesLocked(lastBatch uint64) {
 		// Real renewals must be numbered above start+1. When a client resumes, the cluster sets its last renewal number
 		// to start or start+1, as a flag: start+1 means that the previous incarnation may still be using the locks.
 		g.renewals.last, g.renewals.acked, g.renewals.sent = start+1, 0, nil
+		g.renewals.updateDue()
 	}
 }
 

@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -23,35 +24,67 @@ type renewalTracker struct {
 	// A renewal that was sent before this time does not extend the local leases. Extending them loops over all
 	// sessions, so it must not happen too often.
 	skipSentBefore time.Duration
+
+	roundTrips [2]time.Duration // of the last two acknowledged renewals, less the time that a replica may hold them back
+	dueAt      atomic.Int64     // from when an unacknowledged renewal is no longer held back, or 0; read without Manager.Mu
 }
 
 type renewal struct {
 	number uint64
 	at     time.Duration // time just before sending, by Manager.LeaseClock
+	delay  time.Duration // how long a replica may hold it back, to propose it together with others
 }
 
 // maxUnackedRenewals bounds renewalTracker.sent. The acknowledgement of an older renewal is ignored.
 const maxUnackedRenewals = 256
 
-// add returns the number of a renewal that is about to be sent.
-func (t *renewalTracker) add(now time.Duration) uint64 {
+// add returns the number of a renewal that is about to be sent. A replica may hold it back for delay.
+func (t *renewalTracker) add(now, delay time.Duration) uint64 {
 	if len(t.sent) == maxUnackedRenewals {
 		t.sent = slices.Delete(t.sent, 0, 1)
 	}
 	t.last++
-	t.sent = append(t.sent, renewal{t.last, now})
+	t.sent = append(t.sent, renewal{t.last, now, delay})
+	t.updateDue()
 	return t.last
 }
 
 // ack records that the renewal with the given number was applied. It returns false if the number is stale or unknown.
-func (t *renewalTracker) ack(number uint64) bool {
+func (t *renewalTracker) ack(number uint64, now time.Duration) bool {
 	i := slices.IndexFunc(t.sent, func(r renewal) bool { return r.number == number })
 	if i < 0 {
 		return false
 	}
 	t.acked, t.lastAckedSendTime = number, t.sent[i].at
+	t.roundTrips = [2]time.Duration{now - t.sent[i].at - t.sent[i].delay, t.roundTrips[0]}
 	t.sent = slices.Delete(t.sent, 0, i+1)
+	t.updateDue()
 	t.nextAck.Notify()
+	return true
+}
+
+func (t *renewalTracker) updateDue() {
+	var first time.Duration
+	for _, r := range t.sent {
+		if due := max(r.at+r.delay, 1); first == 0 || due < first {
+			first = due
+		}
+	}
+	t.dueAt.Store(int64(first))
+}
+
+// roundTrip returns the shorter round trip of the last two renewals. One slow renewal may have met a stall or an election.
+func (t *renewalTracker) roundTrip() time.Duration {
+	return max(min(t.roundTrips[0], t.roundTrips[1]), 0)
+}
+
+// ackRenewalLocked records that a renewal was applied. It returns false if the number is stale or unknown.
+func (g *Group) ackRenewalLocked(number uint64) bool {
+	m := g.manager
+	if !g.renewals.ack(number, m.LeaseClock()) {
+		return false
+	}
+	m.endYieldLocked(m.LeaseClock()-g.renewals.lastAckedSendTime, g.renewals.roundTrips[0])
 	return true
 }
 
@@ -93,7 +126,10 @@ func (m *Manager) nextRenewals() (wait time.Duration, due []*Group) {
 		if shortest == 0 {
 			continue
 		}
-		left := g.renewals.lastAckedSendTime + m.renewInterval(shortest) - m.LeaseClock()
+		left := g.renewals.lastAckedSendTime + m.renewInterval(shortest, g.renewals.roundTrip()) - m.LeaseClock()
+		if sent := g.renewals.sent; len(sent) > 0 && m.IsOverloaded() { // see renewalPatience
+			left = max(left, sent[len(sent)-1].at+shortest/5-m.LeaseClock())
+		}
 		if m.backend.ReconnectedSince(g.renewals.lastAckedSendTime) {
 			left = 0
 		}
@@ -145,11 +181,23 @@ func (g *Group) proposeRenewal(attempt context.Context) {
 
 // renew proposes renewals until one is acknowledged.
 func (g *Group) renew() {
-	_ = g.proposeUntilApplied(g.pendingRenewal, g.manager.sending.nonBatchBackoff, g.proposeRenewal)
+	_ = g.proposeUntilApplied(g.pendingRenewal, g.manager.sending.nonBatchBackoff, g.renewalPatience, g.proposeRenewal)
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
 	g.pendingRenewal = nil
 	proc.Signal(g.manager.renewWake)
+}
+
+// renewalPatience is Manager.batchPatience for a renewal. It leaves time for three renewals in each local lease.
+func (g *Group) renewalPatience() time.Duration {
+	m := g.manager
+	switch {
+	case !m.IsOverloaded():
+		return 0
+	case !m.backend.InContact(g.Index): // the election needs the processor, and its end causes a retransmission
+		return m.batchPatience()
+	}
+	return g.Lease().ShortestTTL / 5
 }
 
 // nextRenewal returns the ID of this incarnation (run of the process) and the number for a renewal that is about to be
@@ -158,10 +206,13 @@ func (g *Group) renew() {
 func (g *Group) nextRenewal() (incarnation sessions.ID, k uint64) {
 	g.manager.Mu.Lock()
 	defer g.manager.Mu.Unlock()
-	return g.manager.self, g.nextRenewalLocked()
+	return g.manager.self, g.renewals.add(g.manager.LeaseClock(), g.manager.renewalDelay)
 }
 
-func (g *Group) nextRenewalLocked() uint64 { return g.renewals.add(g.manager.LeaseClock()) }
+// nextRenewalLocked is like nextRenewal, for the renewal that a batch carries.
+func (g *Group) nextRenewalLocked() uint64 {
+	return g.renewals.add(g.manager.LeaseClock(), 0 /* delay */)
+}
 
 // A Lease describes the local lease of a process in a group. Its times are readings of Manager.LeaseClock.
 type Lease struct {

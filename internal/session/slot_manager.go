@@ -39,6 +39,8 @@ type SlotLink interface {
 	// AllowsDormancy reports whether the link is up and idle, and the slot's owner tolerates a pause in renewals. The
 	// caller holds Manager.Mu.
 	AllowsDormancy() bool
+	// HasLink reports whether the link is up. It takes no lock.
+	HasLink() bool
 	// SchedulePoll sets the time of the next call of SlotManager.Poll, and CancelPoll cancels it. The caller holds
 	// Manager.Mu.
 	SchedulePoll(delay time.Duration)
@@ -126,6 +128,7 @@ func (m *SlotManager) ApplyNotices(group int, notices []wire.Notice) {
 		if m.dormancy.rarelyUsed {
 			m.maybeGoDormantLocked()
 		}
+		m.endCoastingLocked()
 	})
 }
 
@@ -250,12 +253,29 @@ func (m *SlotManager) Bind() {
 }
 
 // Retire takes an idle manager out of use: it ends all sessions and refuses new ones. It reports whether it did. It
-// does nothing if there is a lock request, or if busy, which is called with Manager.Mu held, returns true.
+// does nothing if there is a lock request or another call, or if busy, which is called with Manager.Mu held, returns true.
 func (m *SlotManager) Retire(busy func() bool) bool {
+	return m.retire(busy, func(*lockRequest) bool { return true })
+}
+
+// RetireIfUnattended is like Retire, but ignores the requests whose callers have given up. If the owner has granted one, its lock
+// stays held until the session expires.
+func (m *SlotManager) RetireIfUnattended(busy func() bool) bool {
+	return m.retire(busy, func(req *lockRequest) bool { return req.state() != requestAbandoned })
+}
+
+func (m *SlotManager) retire(busy func() bool, counts func(*lockRequest) bool) bool {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
-	if holds, waits := m.countRequestsLocked(); busy() || holds+waits > 0 {
+	if busy() || len(m.group.calls.pending) > 0 {
 		return false
+	}
+	for _, s := range m.group.sessions {
+		for req := range s.requests.all() {
+			if counts(req) {
+				return false
+			}
+		}
 	}
 	m.stopSessionsLocked(errs.ErrIdleSessionClosed, func(*Session) bool { return true })
 	return true

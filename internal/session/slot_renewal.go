@@ -17,6 +17,7 @@ type slotRenewal struct {
 	sentAt            time.Duration // by LeaseClock
 	roundTrip         time.Duration // of the last renewal that was acknowledged, in a batch or not
 	previousRoundTrip time.Duration // of the one before it; 0 after dormancy
+	isCoasting        bool          // the last poll found no need for renewals
 }
 
 // A Poll is the result of SlotManager.Poll.
@@ -28,6 +29,18 @@ type Poll struct {
 
 // firstPollDelay is how long a client that has woken is left alone. Most calls are over by then.
 func (m *SlotManager) firstPollDelay() time.Duration { return m.ElectionTimeout / 4 }
+
+// coastingPollDelay is the time until the next poll of a client that sends no renewals. An answer ends that early.
+func (m *SlotManager) coastingPollDelay() time.Duration { return 2 * m.ElectionTimeout }
+
+// endCoastingLocked is called after each answer, which may have granted a lock that needs renewals.
+func (m *SlotManager) endCoastingLocked() {
+	if m.renewal.isCoasting {
+		m.renewal.isCoasting = false
+		left, _ := m.untilRenewalLocked(m.LeaseClock())
+		m.pollAfterLocked(min(left, m.firstPollDelay()))
+	}
+}
 
 // pollAfterLocked schedules the next poll. The lower bound prevents a busy loop as the owner's lease runs out.
 func (m *SlotManager) pollAfterLocked(delay time.Duration) {
@@ -41,16 +54,17 @@ func (m *SlotManager) stopTimersLocked() { m.link.CancelPoll() }
 
 func (m *SlotManager) renewalPendingLocked() bool { return m.group.renewals.acked < m.renewal.number }
 
-// batchesSufficeLocked reports whether the client has a batch in flight, and neither holds a lock nor waits in a queue.
-// Separate renewals would then only add to an overload.
+// batchesSufficeLocked reports whether the client neither holds a lock nor waits in a queue, and has a batch in flight or an
+// overloaded cluster. Separate renewals would then only add to an overload.
 func (m *SlotManager) batchesSufficeLocked() bool {
-	return len(m.group.proposer.inFlight) > 0 && !m.holdsOrWaitsLocked() && m.link.AllowsDormancy()
+	hasBatch := len(m.group.proposer.inFlight) > 0 && m.link.AllowsDormancy()
+	return (hasBatch || m.parent.IsOverloaded() || !m.link.HasLink()) && !m.holdsOrWaitsLocked()
 }
 
 // untilRenewalLocked returns the time until the next renewal is due, and the interval between two.
 func (m *SlotManager) untilRenewalLocked(now time.Duration) (left, interval time.Duration) {
 	ttl := m.group.shortestTTLLocked()
-	interval = max(m.renewInterval(ttl), sessions.RenewEvery(ttl)/2) // more renewals would add to the starvation
+	interval = max(m.renewInterval(ttl, 0 /* roundTrip */), sessions.RenewEvery(ttl)/2) // more renewals would add to the starvation
 	switch {
 	case m.renewalPendingLocked():
 		// A starved process reads many acknowledgments at once, and the newest must leave time until its next read.
@@ -75,9 +89,11 @@ func (m *SlotManager) Poll(early bool) (p Poll) {
 	p.Waiting = pending || m.dormancy.needsRenewal || len(g.proposer.inFlight) > 0
 	switch {
 	case m.batchesSufficeLocked():
-		left = m.firstPollDelay() + m.Scheduling.Slack(cpuWaitsPerRenewal)
+		m.renewal.isCoasting = true
+		m.pollAfterLocked(m.coastingPollDelay())
+		return p
 	case left <= interval/16, early && !pending && left <= interval*3/4:
-		m.renewal.number, m.renewal.sentAt = g.renewals.add(now), now
+		m.renewal.number, m.renewal.sentAt = g.renewals.add(now, 0 /* delay */), now
 		p.Renewal = wire.Entry{Replica: m.self.Replica, Epoch: m.self.Epoch, Renewal: m.renewal.number, At: m.Clock.Now().UnixMilli()}
 		// The acknowledgment must still arrive before the sessions are in jeopardy.
 		untilJeopardy := g.renewals.lastAckedSendTime + m.lease.slotLeaseLeft/2 - now

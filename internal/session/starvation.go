@@ -17,11 +17,12 @@ const (
 	starvationDivisor = 20
 )
 
-// renewInterval returns the time between two renewals. A process that is starved of CPU sees its renewals applied
-// later, so it sends them earlier.
-func (m *Manager) renewInterval(ttl time.Duration) time.Duration {
+// renewInterval returns the time between two renewals. A process that is starved of CPU, or whose renewals take long, sees
+// them applied later. So it sends them earlier.
+func (m *Manager) renewInterval(ttl, roundTrip time.Duration) time.Duration {
 	every := sessions.RenewEvery(ttl)
-	return max(every-m.Scheduling.Slack(cpuWaitsPerRenewal), every/4) // Slack is the expected total delay of that many waits
+	starvation := m.Scheduling.Slack(cpuWaitsPerRenewal) // the expected total delay of that many waits
+	return max(every-max(starvation, min(roundTrip, every/2)), every/4)
 }
 
 // explainCPUStarvation returns the error for an expired local lease of the given length. That is err, with a note about

@@ -159,12 +159,15 @@ func TestHellosStayShortWithoutAQuorum(t *testing.T) {
 		way := l.NewRoute(1, 4, 5)
 		var hold atomic.Pointer[quorumlock.Hold]
 		var attempts, long atomic.Int32
+		var nextDue atomic.Int64 // in Unix nanoseconds
 		c, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{}, func(ctx context.Context) (link.Stream, error) {
+			if due := nextDue.Swap(0); due != 0 && time.Now().UnixNano() > due {
+				long.Add(1)
+			}
 			if h := hold.Load(); h != nil && h.Remaining() > quorumlock.DefaultElectionTimeout/2 {
 				attempts.Add(1)
-				if deadline, _ := ctx.Deadline(); time.Until(deadline) > h.Remaining()/3 {
-					long.Add(1)
-				}
+				// An attempt gets a fifth of the lease, and the backoff after it a quarter, with jitter.
+				nextDue.Store(time.Now().Add(h.Remaining() * 3 / 5).UnixNano())
 			}
 			return way.Dial(ctx)
 		})
@@ -178,7 +181,7 @@ func TestHellosStayShortWithoutAQuorum(t *testing.T) {
 		s.Cut(3)
 		simtest.Elapse(quorumlock.DefaultSessionTTL)
 		require.Greater(t, attempts.Load(), int32(client.MaxFaultyAttempts+1))
-		require.Zero(t, long.Load(), "attempts that could take a third of the trust that was left")
+		require.Zero(t, long.Load(), "attempts that were followed by the next one too late")
 	})
 }
 

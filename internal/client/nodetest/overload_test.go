@@ -155,8 +155,11 @@ func TestOverloadedClientWaitsLongerForASlot(t *testing.T) {
 	const election = quorumlock.DefaultElectionTimeout
 	quiet := slotTimeout(t, 0)
 	require.InDelta(t, quiet, slotTimeout(t, election/2), float64(election/2))
-	require.InDelta(t, quiet+2*election, slotTimeout(t, election), float64(election/2))
-	require.InDelta(t, quiet+4*election, slotTimeout(t, 2*election), float64(election/2), "the bound")
+	for _, trip := range []time.Duration{election, 2 * election} {
+		timeout := slotTimeout(t, trip)
+		require.Greater(t, timeout, quiet+2*election)
+		require.Less(t, timeout, quiet+8*election+protocol.HandshakeLimit(election), "the bound")
+	}
 }
 
 // Abandoning a link that is only slow would cost the hold, since the next link needs three round trips to renew.

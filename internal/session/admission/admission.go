@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/benbjohnson/clock"
@@ -21,15 +22,18 @@ import (
 )
 
 // A Gate decides when the acquires of one client may be sent. An acquire that may have to wait gets a Ticket from
-// Enter, and releases the ticket when it returns.
+// NewTicket, and releases the ticket when it returns.
 type Gate struct {
 	env   *proc.Env
 	lanes []lane
 
-	fast, strict congestion
+	fast, strict    congestion
+	hasQueued       atomic.Bool
+	longestQueueing atomic.Int64
 
 	mu            sync.Mutex    // guards the lanes and the fields below; no other lock is acquired under it
 	turnOverhead  time.Duration // moving average of the time from the start of a turn until its batch is sent
+	queueing      time.Duration // the decaying maximum of the delays that queueing explains
 	lastTurnStart time.Duration // when the active or the last turn began, by env.Uptime
 	cautiousUntil time.Duration // deadlineMargin applies until this uptime
 	current       *turn         // the active turn, or nil
@@ -92,6 +96,7 @@ func (g *Gate) Observe(lane int, s Sample) {
 	defer g.mu.Unlock()
 	l, now := &g.lanes[lane], g.env.Uptime()
 	l.observe(now, rtt, maxExcess, g.env.ElectionTimeout)
+	g.observeQueueingLocked(s, min(rtt, maxExcess))
 	if g.unanswered == l {
 		g.unanswered = nil
 	}
@@ -101,6 +106,19 @@ func (g *Gate) Observe(lane int, s Sample) {
 		t.answered = true
 		g.turnOverhead += (now - rtt - g.lastTurnStart - g.turnOverhead) / 4
 		g.advanceLocked()
+	}
+}
+
+// observeQueueingLocked records how much of a round trip queueing explains. The caller must hold g.mu.
+func (g *Gate) observeQueueingLocked(s Sample, explained time.Duration) {
+	if !s.Reported {
+		return
+	}
+	g.longestQueueing.Store(max(g.longestQueueing.Load(), int64(explained)))
+	g.queueing = max(explained, g.queueing*3/4)
+	threshold := g.env.ElectionTimeout / congestionThresholdDivisor
+	if explained >= threshold || g.queueing < threshold {
+		g.hasQueued.Store(explained >= threshold)
 	}
 }
 
@@ -132,9 +150,32 @@ func (g *Gate) RoundTripOf(lane int) time.Duration {
 	return g.lanes[lane].congestedRTT(g.env.Uptime(), g.env.ElectionTimeout)
 }
 
-// Enter issues a ticket for an acquire, without blocking. It returns an error that matches ErrBusy if the response
-// could not arrive by the deadline. A zero deadline means none.
-func (g *Gate) Enter(lane int, lockName string, deadline time.Time) (*Ticket, error) {
+// HasQueued reports whether the latest batches have waited in queues, unless ForgetQueueing was called since. Unlike the
+// congestion of a lane, it takes only one sample, and lasts while no sample arrives. It takes no lock.
+func (g *Gate) HasQueued() bool { return g.hasQueued.Load() }
+
+// RecordQueueing makes HasQueued report true, for a queue that no batch has shown.
+func (g *Gate) RecordQueueing() { g.hasQueued.Store(true) }
+
+// ForgetQueueing is called when an answer has shown that the queues are gone.
+func (g *Gate) ForgetQueueing() { g.hasQueued.Store(false) }
+
+// TakeLongestQueueing returns the longest delay of a batch that queueing explains, among those since the last call.
+func (g *Gate) TakeLongestQueueing() time.Duration { return time.Duration(g.longestQueueing.Swap(0)) }
+
+// NewTicket records the arrival of an acquire, without blocking.
+func (g *Gate) NewTicket(lockName string) *Ticket {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	t := &Ticket{gate: g, lockName: lockName}
+	g.ticketQueues.push(t)
+	return t
+}
+
+// Enter gives the acquire a place in its lane's next turn, if the lane is congested. It does not block. It returns an error
+// that matches ErrBusy if the response could not arrive by the deadline. A zero deadline means none.
+func (t *Ticket) Enter(lane int, deadline time.Time) error {
+	g := t.gate
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	l := &g.lanes[lane]
@@ -142,19 +183,16 @@ func (g *Gate) Enter(lane int, lockName string, deadline time.Time) (*Ticket, er
 		l.congestion.reset()
 		g.unblockUncongestedLocked()
 	}
-	var next *turn
 	if l.congested() {
 		if err := g.checkDeadlineLocked(l, deadline); err != nil {
-			return nil, err
+			return err
 		}
-		next = g.joinTurnLocked(l)
+		t.turn = g.joinTurnLocked(l)
 	}
-	t := &Ticket{gate: g, lockName: lockName, turn: next}
-	if next != g.current {
+	if t.turn != g.current {
 		t.deadline = deadline
 	}
-	g.ticketQueues.push(t)
-	return t, nil
+	return nil
 }
 
 // queueIndexLocked returns the index of the lane's turn in g.waiting, or len(g.waiting) if the lane has none. The

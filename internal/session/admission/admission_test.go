@@ -35,7 +35,7 @@ var congested = []time.Duration{time.Millisecond, trip, trip}
 // enter has a call enter, and returns what gets its ticket when its turn has come.
 func enter(ctx context.Context, g *Gate, lane int) <-chan *Ticket {
 	entered := make(chan *Ticket, 1)
-	ticket, _ := g.Enter(lane, "", time.Time{}) // nothing is refused without a deadline
+	ticket, _ := enterLane(g, lane, "", time.Time{}) // nothing is refused without a deadline
 	ticket.UnblockNext()
 	go func() {
 		if ticket.AwaitTurn(ctx) != nil {
@@ -153,7 +153,7 @@ func TestOnlyLastingCongestionRefuses(t *testing.T) {
 		try := func(patience time.Duration) error {
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
-			ticket, err := g.Enter(1, "job", time.Now().Add(patience))
+			ticket, err := enterLane(g, 1, "job", time.Now().Add(patience))
 			defer ticket.Release()
 			if err != nil {
 				return err
@@ -191,7 +191,7 @@ func TestOnlyOneProbePassesPerRoundTrip(t *testing.T) {
 		confirm(g)
 		passed := 0
 		for range 100 { // calls that give up before any answer could come
-			ticket, err := g.Enter(1, "job", time.Now().Add(trip/10))
+			ticket, err := enterLane(g, 1, "job", time.Now().Add(trip/10))
 			if err == nil {
 				passed++
 			} else {
@@ -207,7 +207,7 @@ func TestOnlyOneProbePassesPerRoundTrip(t *testing.T) {
 func TestLateTurnIsRefused(t *testing.T) {
 	withGate(t, congested, func(t *testing.T, g *Gate) {
 		<-enter(t.Context(), g, 0) // it gets no answer, so it lasts three round trips
-		ticket, err := g.Enter(1, "job", time.Now().Add(trip*7/2))
+		ticket, err := enterLane(g, 1, "job", time.Now().Add(trip*7/2))
 		require.NoError(t, err, "the congestion is not confirmed yet")
 		defer ticket.Release()
 		<-time.After(trip + time.Millisecond)
@@ -219,7 +219,7 @@ func TestLateTurnIsRefused(t *testing.T) {
 func TestTicketsOfANameKeepTheirOrder(t *testing.T) {
 	withGate(t, nil, func(t *testing.T, g *Gate) {
 		take := func(name string) *Ticket {
-			ticket, err := g.Enter(0, name, time.Time{})
+			ticket, err := enterLane(g, 0, name, time.Time{})
 			require.NoError(t, err)
 			return ticket
 		}
@@ -282,7 +282,7 @@ func TestLaterTurnsNeedAMarginAfterAMiss(t *testing.T) {
 	withGate(t, congested, func(t *testing.T, g *Gate) {
 		confirm(g)
 		try := func(lane int, patience time.Duration) error {
-			ticket, err := g.Enter(lane, "job", time.Now().Add(patience))
+			ticket, err := enterLane(g, lane, "job", time.Now().Add(patience))
 			t.Cleanup(ticket.Release)
 			return err
 		}
@@ -294,4 +294,14 @@ func TestLaterTurnsNeedAMarginAfterAMiss(t *testing.T) {
 		require.ErrorIs(t, try(2, 8*trip), errs.ErrBusy, "it would need over a third of its time")
 		require.NoError(t, try(2, 10*trip))
 	})
+}
+
+// enterLane returns a ticket that has entered a lane, or else releases the ticket.
+func enterLane(g *Gate, lane int, name string, deadline time.Time) (*Ticket, error) {
+	ticket := g.NewTicket(name)
+	if err := ticket.Enter(lane, deadline); err != nil {
+		ticket.Release()
+		return nil, err
+	}
+	return ticket, nil
 }

@@ -33,9 +33,9 @@ func TestCallThatFindsNothingInFlightIsNotRefused(t *testing.T) {
 		for range 3 {
 			g.Observe(0, Sample{RTT: trip})
 			deadline := time.Now().Add(time.Millisecond)
-			ticket, err := g.Enter(0, "first", deadline)
+			ticket, err := enterLane(g, 0, "first", deadline)
 			require.NoError(t, err)
-			_, err = g.Enter(1, "second", deadline)
+			_, err = enterLane(g, 1, "second", deadline)
 			require.ErrorIs(t, err, errs.ErrBusy)
 			ticket.Release()
 		}

@@ -1,0 +1,252 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+)
+
+// A client cannot tell a frozen server from a slow one. So it starts another attempt to connect when one takes long, and lets
+// the first one continue. The first acceptable welcome wins. See "Slow answers" in docs/design/clients.md.
+
+// errSuperseded is the error of an attempt that another attempt has made unnecessary.
+var errSuperseded = errors.New("quorumlock: another attempt to connect has succeeded")
+
+// An attempt dials a server, sends a hello and waits for the welcome, in a goroutine of its own. It changes no state of the
+// client.
+type attempt struct {
+	cancel context.CancelFunc // also closes the connection, unless keep was called
+	done   chan struct{}      // closed once the fields below are set
+
+	link establishedLink
+	keep func() (ok bool) // passes the connection to the caller; fails if the attempt was canceled or has expired
+	took time.Duration
+	err  error
+
+	// attemptSet.mu guards these.
+	sentHello bool
+	isSpare   bool // it has outlasted the winner: see attemptSet.keepSpares
+}
+
+// An attemptSet has the attempts of one Conn whose results have not been used yet.
+type attemptSet struct {
+	linkedReplica func() uint64 // see Conn.linkedReplica
+	welcomed      chan struct{} // signaled when an attempt has received a welcome
+
+	mu   sync.Mutex // a leaf lock
+	open []*attempt // oldest first
+}
+
+// start runs a new attempt, for at most limit. It calls hello after the dial.
+func (s *attemptSet) start(ctx context.Context, limit time.Duration, dial link.Dial, hello func() protocol.Hello) *attempt {
+	a := &attempt{done: make(chan struct{})}
+	ctx, a.cancel = context.WithTimeout(ctx, limit)
+	s.mu.Lock()
+	s.open = append(s.open, a)
+	s.mu.Unlock()
+	go func() {
+		if err := s.run(ctx, a, dial, hello); err != nil {
+			a.err = withContextError(ctx, err)
+			s.discard(a)
+		}
+		close(a.done)
+		if a.err == nil {
+			proc.Signal(s.welcomed)
+		}
+	}()
+	return a
+}
+
+func (s *attemptSet) run(ctx context.Context, a *attempt, dial link.Dial, hello func() protocol.Hello) error {
+	start := time.Now()
+	stream, err := dial(ctx)
+	if err != nil {
+		return err
+	}
+	a.link.stream = stream
+	a.keep = context.AfterFunc(ctx, func() {
+		s.discard(a)
+		stream.Close()
+	})
+	if !s.markHelloSent(a) {
+		return errSuperseded
+	}
+	a.link.welcome, err = exchangeHello(stream, hello(), func() bool { return s.confirm(a) })
+	a.took = time.Since(start)
+	if err == nil && s.isSpare(a) && !s.mayReplaceLink(&a.link.welcome) {
+		return errSuperseded
+	}
+	return err
+}
+
+// mayReplaceLink reports whether the server that sent a welcome may close the current link because of it.
+func (s *attemptSet) mayReplaceLink(w *protocol.Welcome) bool {
+	linked := s.linkedReplica()
+	return w.RejectReason == "" && (linked == 0 || linked == w.Replica)
+}
+
+// exchangeHello sends the hello and returns the welcome. In between, the server may ask the client to confirm that it
+// is still waiting.
+func exchangeHello(stream link.Stream, hello protocol.Hello, confirm func() bool) (w protocol.Welcome, err error) {
+	if err := stream.Send(protocol.JSONFrame(protocol.FrameHello, hello)); err != nil {
+		return w, err
+	}
+	frame, err := stream.Receive()
+	if err == nil && len(frame) > 0 && frame[0] == protocol.FrameConfirmHello {
+		if !confirm() {
+			return w, errSuperseded
+		}
+		if err = stream.Send([]byte{protocol.FrameConfirmHello}); err == nil {
+			frame, err = stream.Receive()
+		}
+	}
+	switch {
+	case err != nil:
+		return w, err
+	case len(frame) == 0 || frame[0] != protocol.FrameWelcome:
+		return w, fmt.Errorf("%w: no welcome", protocol.ErrMalformed)
+	}
+	return w, protocol.ReadJSON(frame, &w)
+}
+
+// markHelloSent reports whether an attempt is still needed, and if so records that it sends its hello.
+func (s *attemptSet) markHelloSent(a *attempt) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	a.sentHello = slices.Contains(s.open, a)
+	return a.sentHello
+}
+
+func (s *attemptSet) isSpare(a *attempt) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return a.isSpare
+}
+
+// confirm reports whether an attempt may let its server begin a new incarnation of a resumable client. If so, it cancels all
+// other attempts, since that incarnation would supersede theirs.
+func (s *attemptSet) confirm(a *attempt) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if a.isSpare || !slices.Contains(s.open, a) {
+		return false
+	}
+	for _, other := range s.open {
+		if other != a {
+			other.cancel()
+		}
+	}
+	s.open = []*attempt{a}
+	return true
+}
+
+// firstWelcomed returns the oldest attempt that has received a welcome, or nil.
+func (s *attemptSet) firstWelcomed() *attempt {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, a := range s.open {
+		if proc.IsClosed(a.done) {
+			return a
+		}
+	}
+	return nil
+}
+
+// await returns the first attempt that receives a welcome. It fails if latest fails first, or after patience.
+func (s *attemptSet) await(latest *attempt, patience time.Duration) (*attempt, error) {
+	timer := time.NewTimer(patience)
+	defer timer.Stop()
+	for {
+		select {
+		case <-s.welcomed:
+		case <-latest.done:
+		case <-timer.C:
+			return nil, unansweredError(patience)
+		}
+		hasEnded := proc.IsClosed(latest.done)
+		if a := s.firstWelcomed(); a != nil {
+			return a, nil
+		}
+		if hasEnded {
+			return nil, cmp.Or(latest.err, errSuperseded)
+		}
+	}
+}
+
+// An unansweredError says for how long an attempt has had no answer. The attempt continues.
+type unansweredError time.Duration
+
+func (e unansweredError) Error() string {
+	return fmt.Sprintf("no answer within %v", proc.RoundForDisplay(time.Duration(e)))
+}
+
+// discard ends an attempt, and closes its connection.
+func (s *attemptSet) discard(a *attempt) {
+	a.cancel()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.open = slices.DeleteFunc(s.open, func(other *attempt) bool { return other == a })
+}
+
+// keepWinner passes the connection of an attempt to the caller, and reports false if that is closed already. It cancels the
+// earlier attempts, and treats the later ones like keepSpares.
+func (s *attemptSet) keepWinner(winner *attempt) bool {
+	s.mu.Lock()
+	i := slices.Index(s.open, winner)
+	isOpen := i >= 0 && winner.keep()
+	if isOpen {
+		for _, a := range s.open[:i+1] {
+			a.cancel()
+		}
+		s.open = slices.Delete(s.open, 0, i+1)
+	}
+	s.mu.Unlock()
+	if !isOpen {
+		s.discard(winner)
+		return false
+	}
+	s.keepSpares()
+	return true
+}
+
+// keepSpares is called once the client has a link that works. It cancels the attempts that have not sent their hello.
+//
+// The others continue as spares. A server keeps only a client's newest connection, so a spare that reaches the link's server
+// replaces the link. The reconnect then uses the spare, and need not start over.
+func (s *attemptSet) keepSpares() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var spares []*attempt
+	for _, a := range s.open {
+		if a.sentHello {
+			a.isSpare = true
+			spares = append(spares, a)
+		} else {
+			a.cancel()
+		}
+	}
+	s.open = spares
+}
+
+// cancelAll ends all attempts. It returns the error of the oldest that had no welcome, or nil.
+func (s *attemptSet) cancelAll() (oldest error) {
+	s.mu.Lock()
+	open := s.open
+	s.open = nil
+	s.mu.Unlock()
+	for _, a := range slices.Backward(open) {
+		a.cancel()
+		if <-a.done; a.err != nil {
+			oldest = a.err
+		}
+	}
+	return oldest
+}
