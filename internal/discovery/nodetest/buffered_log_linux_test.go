@@ -39,7 +39,7 @@ func TestOnlyAnExplicitDirMakesGrantsWaitForASync(t *testing.T) {
 				}).Up()
 				in := d.Running()[0]
 				defer disk.HangSyncs()()
-				time.Sleep(time.Minute)
+				time.Sleep(3 * time.Second) // a longer hang stops a buffered log too
 
 				_, err := in.Acquire(testenv.Within(t, time.Second), "name")
 				if hasDir {
@@ -51,6 +51,33 @@ func TestOnlyAnExplicitDirMakesGrantsWaitForASync(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A leader must sync its record of the peers before it can add one. If it kept leading, each replaced pod would cost a voter.
+func TestLeaderWithAHangingSyncIsReplaced(t *testing.T) {
+	useBufferedTempDir(t)
+	synctest.Test(t, func(t *testing.T) {
+		d, disks := testcluster.New(t, testcluster.Discover(0)), make(map[string]*lab.FailingDisk)
+		d.Configure = func(o *quorumlock.Options) {
+			disk, platform := lab.NewFailingDisk(lab.MachineDisk), &probe.Overrides(o).Platform
+			platform.Disk, platform.BeforePeerWrite, platform.WrapFiles = disk, disk.AwaitSync, disk.Wrap
+			disks[o.Owner] = disk
+			o.Dir = ""
+		}
+		d.Grow(5)
+		leader, followers := d.Roles()
+		hold := followers[0].Hold("name")
+		defer disks[leader.Name].HangSyncs()()
+		time.Sleep(15 * time.Second)
+
+		for _, replaced := range followers[1:] {
+			d.Add(1)
+			time.Sleep(30 * time.Second)
+			require.NoError(t, replaced.Shutdown(testenv.Within(t, 15*time.Second)))
+			d.Kill(replaced)
+		}
+		require.NoError(t, hold.Validate(testenv.Within(t, time.Minute)))
+	})
 }
 
 func TestFailedWritebackEndsTheVote(t *testing.T) {

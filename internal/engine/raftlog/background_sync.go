@@ -10,6 +10,10 @@ import (
 // shorter one would keep the disk busy, and a write can wait for a file system that is committing its journal.
 const syncDelay = time.Second
 
+// stallLimit is how long a sync may take before writes wait for it, as in a synced log. The replica's other files are still
+// synced, so a leader with a hanging disk could not add a member. It must stop its heartbeats, so that another is elected.
+const stallLimit = 5 * time.Second
+
 // A backgroundSync syncs the segments of a buffered log, so that a failed writeback is noticed. It does not wake while
 // the log is idle.
 type backgroundSync struct {
@@ -81,6 +85,7 @@ func (b *backgroundSync) run(ctx context.Context) error {
 func (b *backgroundSync) syncSegments() error {
 	s := b.store
 	started := time.Now()
+	defer b.blockWritesIfStalled()()
 	s.mu.RLock()
 	first := max(b.oldestUnsynced, s.segments[0].number)
 	last := s.activeSegment().number
@@ -97,6 +102,20 @@ func (b *backgroundSync) syncSegments() error {
 	b.oldestUnsynced = last
 	s.onSync(time.Since(started))
 	return nil
+}
+
+// blockWritesIfStalled makes writes wait once a sync has taken stallLimit, until the caller reports its end.
+func (b *backgroundSync) blockWritesIfStalled() (ended func()) {
+	synced := make(chan struct{})
+	timer := time.AfterFunc(stallLimit, func() {
+		b.store.writeMu.Lock()
+		defer b.store.writeMu.Unlock()
+		<-synced
+	})
+	return func() {
+		timer.Stop()
+		close(synced)
+	}
 }
 
 // retainSegment returns the segment with the given number, or nil. Its file stays open until the caller releases it.

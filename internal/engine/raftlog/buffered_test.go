@@ -195,14 +195,14 @@ func TestNoWriteWaitsForASync(t *testing.T) {
 		require.NoError(t, s.RemoveEntriesTo(1, 1, 99))
 		require.NoError(t, s.reclaim())
 		require.NotContains(t, names(t, s), segmentFileName(1))
-		time.Sleep(time.Minute)
+		time.Sleep(stallLimit / 2)
 		require.Zero(t, s.PendingWrite())
 		require.Equal(t, make([]time.Duration, 102), writes)
 
 		resume()
 		time.Sleep(time.Hour)
 		require.NoError(t, s.Close())
-		require.Equal(t, []time.Duration{time.Minute, 0}, syncs, "an idle log is not synced")
+		require.Equal(t, []time.Duration{stallLimit / 2, 0}, syncs, "an idle log is not synced")
 	})
 }
 
