@@ -32,6 +32,7 @@ type attempt struct {
 	err  error
 
 	// attemptSet.mu guards these.
+	dialTime  time.Duration
 	sentHello bool
 	isSpare   bool // it has outlasted the winner: see attemptSet.keepSpares
 }
@@ -76,7 +77,7 @@ func (s *attemptSet) run(ctx context.Context, a *attempt, dial link.Dial, hello 
 		s.discard(a)
 		stream.Close()
 	})
-	if !s.markHelloSent(a) {
+	if !s.markHelloSent(a, time.Since(start)) {
 		return errSuperseded
 	}
 	a.link.welcome, err = exchangeHello(stream, hello(), func() bool { return s.confirm(a) })
@@ -118,11 +119,19 @@ func exchangeHello(stream link.Stream, hello protocol.Hello, confirm func() bool
 }
 
 // markHelloSent reports whether an attempt is still needed, and if so records that it sends its hello.
-func (s *attemptSet) markHelloSent(a *attempt) bool {
+func (s *attemptSet) markHelloSent(a *attempt, dialTime time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	a.dialTime = dialTime
 	a.sentHello = slices.Contains(s.open, a)
 	return a.sentHello
+}
+
+// dialTime returns how long an attempt's dial took, or 0 if that has not succeeded.
+func (s *attemptSet) dialTime(a *attempt) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return a.dialTime
 }
 
 func (s *attemptSet) isSpare(a *attempt) bool {
@@ -156,6 +165,16 @@ func (s *attemptSet) firstWelcomed() *attempt {
 		if proc.IsClosed(a.done) {
 			return a
 		}
+	}
+	return nil
+}
+
+// newestSpare returns the newest attempt if that is a spare, and otherwise nil.
+func (s *attemptSet) newestSpare() *attempt {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if n := len(s.open); n > 0 && s.open[n-1].isSpare {
+		return s.open[n-1]
 	}
 	return nil
 }

@@ -39,7 +39,6 @@ func (g *responseGauge) record(waited time.Duration) {
 	if g.isSlowLocked(waited) {
 		g.slowest = max(waited, g.recentLocked()/2)
 		g.slowAt = g.manager.Uptime()
-		g.manager.RecordSlowPing()
 	}
 }
 
@@ -88,8 +87,11 @@ func (c *Client) IsReplicaSlow() bool {
 	return wasSlow || isOverdue && !c.router.hasSideConns() && c.hostedReplica(c.cluster.binding.Load()) == nil
 }
 
-// answersSlowly reports whether answers do arrive, but late. It may send a ping.
+// answersSlowly reports whether answers do arrive, but late and for lack of processor time. It may send a ping.
 func (c *Client) answersSlowly() bool {
+	if !c.Manager.LacksCPU() {
+		return false
+	}
 	wasSlow, _ := c.gauge.check()
 	return wasSlow || c.Manager.IsOverloaded()
 }

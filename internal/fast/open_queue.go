@@ -41,6 +41,14 @@ func (q *openQueue) tryBegin(answered <-chan struct{}) bool {
 	return true
 }
 
+// begin begins an open beside the one that is under way.
+func (q *openQueue) begin(answered <-chan struct{}) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.answered = answered
+	q.startedAt = q.manager.Uptime()
+}
+
 func (q *openQueue) last() (answered <-chan struct{}, startedAt time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -67,13 +75,20 @@ func (q *openQueue) await(answered <-chan struct{}, isNeeded func() bool, stop <
 		other, otherStart := q.last()
 		waitingSince = min(waitingSince, otherStart)
 		wait := waitingSince + q.briefWait() - m.Uptime()
+		if m.WasOverloaded() { // all the opens that were put off have waited for long
+			wait = otherStart + m.ElectionTimeout/2 - m.Uptime()
+		}
 		if wait <= 0 {
 			if !m.SeemsOverloaded() {
-				return true
+				break
 			}
 			wait = m.ElectionTimeout
 		}
 		m.Sleep(wait, other, stop)
 	}
-	return !proc.IsClosed(stop) && isNeeded()
+	if proc.IsClosed(stop) || !isNeeded() {
+		return false
+	}
+	q.begin(answered)
+	return true
 }

@@ -144,6 +144,8 @@ func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
 		if lease, leaseCapped := g.srv.backend.maxLease(); leaseCapped {
 			maxLeaseMillis := uint64(lease / time.Millisecond)
 			notice.RequestSeq = maxLeaseMillis // a renewal has no request number, so it reuses the field
+		} else if g.srv.Scheduling.Slack(1 /* wakeup */) > 0 {
+			protocol.SetStarved(&notice)
 		}
 	}
 	switch state := g.Machine.ViewLocked(); {

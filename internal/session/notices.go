@@ -57,6 +57,9 @@ func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
 				applied = append(applied, b)
 				m.observeBatch(b, &notices[i])
 			}
+			if e.Kind == lockfsm.Renewed && m.isReplicaSlow != nil {
+				m.signs.replicaStarved.Store(protocol.SaysStarved(&notices[i]))
+			}
 			g.applyNoticeLocked(&e, (*noticeDetails)(&notices[i]))
 		}
 		for _, b := range applied { // all results of b have arrived, so a command without one was dropped

@@ -6,17 +6,25 @@ import (
 )
 
 // This file tells a client whether its cluster is overloaded. A late renewal alone is no sign of that, since an election, a
-// frozen replica and a long path delay renewals too. See "Overload" in docs/design/clients.md.
+// frozen replica and a stalled network delay renewals too. See "Yielding to renewals" in docs/design/clients.md.
 
-// overloadSigns are what a client has seen since its last renewal that was on time.
+// memoryInElectionTimeouts is how long a sign counts. Queues come and go within one overload.
+const memoryInElectionTimeouts = 4
+
+// overloadSigns are what a client knows of an overload. They are written with Manager.Mu held, and read without it.
 type overloadSigns struct {
-	slowRenewal atomic.Bool  // the last acknowledged renewal was late
-	slowPing    atomic.Bool  // the replica has answered a ping slowly
-	lastSeenAt  atomic.Int64 // the uptime of the last renewal that was acknowledged during an overload, or 0
+	replicaStarved atomic.Bool  // the linked replica said so in its last welcome or acknowledgment
+	sawQueueing    atomic.Bool  // there was a sign of queueing shortly before the last acknowledgment
+	queueingAt     atomic.Int64 // the uptime of the last acknowledgment with such a sign, or 0
+	slowRenewal    atomic.Bool  // the last acknowledged renewal was late
+	pathTime       atomic.Int64 // the shortest renewal on this link that met no queue, or 0
+	lastSeenAt     atomic.Int64 // the uptime of the last renewal that was acknowledged during an overload, or 0
 }
 
 // lateAfter returns how long a renewal may take before it is late, not counting the time that a replica holds it back.
-func (m *Manager) lateAfter() time.Duration { return m.ElectionTimeout / 4 }
+func (m *Manager) lateAfter() time.Duration {
+	return time.Duration(m.signs.pathTime.Load()) + m.ElectionTimeout/4
+}
 
 // IsRenewalLate reports whether any group's renewal is outstanding and late. It takes no lock.
 func (m *Manager) IsRenewalLate() bool {
@@ -28,48 +36,65 @@ func (m *Manager) IsRenewalLate() bool {
 	return false
 }
 
-// RecordSlowPing is called when the linked replica has taken much longer than usual to answer a ping.
-func (m *Manager) RecordSlowPing() { m.signs.slowPing.Store(true) }
+// RecordWelcome is called for each new main link. isStarved is what its replica says of itself.
+func (m *Manager) RecordWelcome(isStarved bool) {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	m.signs.replicaStarved.Store(isStarved)
+	m.signs.pathTime.Store(0)
+}
 
-// RecordStarvedReplica is called when a replica's welcome says that it lacks processor time. A new client has no other sign yet.
-func (m *Manager) RecordStarvedReplica() { m.admissionGate.RecordQueueing() }
-
-// recordRenewalTime is called when a client's renewal is acknowledged.
-func (m *Manager) recordRenewalTime(roundTrip time.Duration) {
-	isSlow := roundTrip > m.lateAfter()
-	m.signs.slowRenewal.Store(isSlow)
-	if !isSlow {
-		m.signs.slowPing.Store(false)
-		m.admissionGate.ForgetQueueing()
+// recordRenewalLocked is called when a client's renewal is acknowledged. It took the given time, of which the replica may have
+// held it back for up to heldBack. The result is by how much the cluster is late, or 0.
+func (m *Manager) recordRenewalLocked(took, heldBack time.Duration) (lateBy time.Duration) {
+	s := &m.signs
+	if s.replicaStarved.Load() || m.admissionGate.HasQueued() {
+		s.queueingAt.Store(int64(m.Uptime()))
 	}
+	at := time.Duration(s.queueingAt.Load())
+	s.sawQueueing.Store(at != 0 && m.Uptime() < at+memoryInElectionTimeouts*m.ElectionTimeout)
+	longestQueueing := m.admissionGate.TakeLongestQueueing()
+	if path := time.Duration(s.pathTime.Load()); !m.LacksCPU() && !m.WasOverloaded() && (path == 0 || took < path) {
+		s.pathTime.Store(int64(max(took, 1)))
+	}
+	if s.replicaStarved.Load() && m.WasOverloaded() { // a starved replica holds little back
+		heldBack = 0
+	}
+	// The overloaded replica may be the owner of a slot. Its own clients would otherwise be the only ones that yield.
+	lateBy = max(max(took-heldBack, longestQueueing)-m.lateAfter(), 0)
+	s.slowRenewal.Store(lateBy > 0)
 	if m.IsOverloaded() {
-		m.signs.lastSeenAt.Store(int64(m.Uptime()))
+		s.lastSeenAt.Store(int64(m.Uptime()))
 	}
+	// Otherwise the calls that have waited would all be sent at once, and begin the next overload.
+	m.admissionGate.ForceTurns(m.wasOverloadedWithin(memoryInElectionTimeouts))
+	return lateBy
 }
 
-// lacksCPU reports whether work has been seen to wait for a processor, in this process or at a replica.
-func (m *Manager) lacksCPU() bool {
-	return m.admissionGate.HasQueued() || m.Scheduling.Slack(1 /* wakeup */) > 0
+// LacksCPU reports whether work has lately been seen to wait for a processor, in this process or at a replica. It takes no lock.
+func (m *Manager) LacksCPU() bool {
+	atReplicas := m.signs.replicaStarved.Load() || m.signs.sawQueueing.Load() || m.admissionGate.HasQueued()
+	return atReplicas || m.Scheduling.Slack(1 /* wakeup */) > 0
 }
 
-// IsOverloaded reports whether this client's renewals are late, for a reason other than an election or a failed link. It takes
-// no lock, and is always false in a replica.
+// IsOverloaded reports whether this client's renewals are late for lack of processor time. It takes no lock, and is always
+// false in a replica.
 func (m *Manager) IsOverloaded() bool {
-	if m.isReplicaSlow == nil || !m.lacksCPU() && !m.signs.slowPing.Load() {
-		return false
-	}
-	return m.signs.slowRenewal.Load() || m.IsRenewalLate()
+	return m.isReplicaSlow != nil && m.LacksCPU() && (m.signs.slowRenewal.Load() || m.IsRenewalLate())
 }
 
 // WasOverloaded is like IsOverloaded, but stays true while the work that was put off is being done.
 func (m *Manager) WasOverloaded() bool {
-	const aftermathInElectionTimeouts = 10
-	at := time.Duration(m.signs.lastSeenAt.Load())
-	return m.IsOverloaded() || at != 0 && m.Uptime() < at+aftermathInElectionTimeouts*m.ElectionTimeout
+	return m.wasOverloadedWithin(10 /* election timeouts */)
 }
 
-// SeemsOverloaded is like IsOverloaded, but needs no answer: it is also true while a ping is overdue. It may send a ping. The
-// caller must not hold Manager.Mu.
+func (m *Manager) wasOverloadedWithin(electionTimeouts time.Duration) bool {
+	at := time.Duration(m.signs.lastSeenAt.Load())
+	return m.IsOverloaded() || at != 0 && m.Uptime() < at+electionTimeouts*m.ElectionTimeout
+}
+
+// SeemsOverloaded is like IsOverloaded, but needs no report: it is also true while the replica is slow to answer a ping. It may
+// send a ping. The caller must not hold Manager.Mu.
 func (m *Manager) SeemsOverloaded() bool {
 	return m.IsOverloaded() || m.isReplicaSlow != nil && m.isReplicaSlow()
 }

@@ -81,10 +81,12 @@ func (t *renewalTracker) roundTrip() time.Duration {
 // ackRenewalLocked records that a renewal was applied. It returns false if the number is stale or unknown.
 func (g *Group) ackRenewalLocked(number uint64) bool {
 	m := g.manager
-	if !g.renewals.ack(number, m.LeaseClock()) {
+	now := m.LeaseClock()
+	if !g.renewals.ack(number, now) {
 		return false
 	}
-	m.endYieldLocked(m.LeaseClock()-g.renewals.lastAckedSendTime, g.renewals.roundTrips[0])
+	took := now - g.renewals.lastAckedSendTime
+	m.endYieldLocked(took, took-g.renewals.roundTrips[0])
 	return true
 }
 
@@ -126,7 +128,11 @@ func (m *Manager) nextRenewals() (wait time.Duration, due []*Group) {
 		if shortest == 0 {
 			continue
 		}
-		left := g.renewals.lastAckedSendTime + m.renewInterval(shortest, g.renewals.roundTrip()) - m.LeaseClock()
+		roundTrip := g.renewals.roundTrip()
+		if m.wasOverloadedWithin(memoryInElectionTimeouts) { // the next renewal may take much longer than the last, or need a new link
+			roundTrip = shortest
+		}
+		left := g.renewals.lastAckedSendTime + m.renewInterval(shortest, roundTrip) - m.LeaseClock()
 		if sent := g.renewals.sent; len(sent) > 0 && m.IsOverloaded() { // see renewalPatience
 			left = max(left, sent[len(sent)-1].at+shortest/5-m.LeaseClock())
 		}

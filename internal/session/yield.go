@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 	"time"
@@ -20,24 +21,30 @@ type yieldState struct {
 	restUntil     atomic.Int64 // by LeaseClock; see restAfter; written with Manager.Mu held
 }
 
-// restAfter returns how long new acquires wait after a renewal that took roundTrip in an overload. With a thousand clients,
-// even one batch per client and round trip can be too much.
-func (m *Manager) restAfter(roundTrip time.Duration) time.Duration {
+// restAfter returns how long new work waits after a renewal that an overload has made late by the given time. With a thousand
+// clients, even one batch per client and round trip can be too much. The rest grows with the square of the delay, so that a mild
+// overload costs little throughput.
+func (m *Manager) restAfter(lateBy time.Duration) time.Duration {
 	const factor, maxElectionTimeouts = 8, 10
-	excess := max(roundTrip-m.lateAfter(), 0).Seconds() / m.ElectionTimeout.Seconds()
-	return time.Duration(min(factor*excess*excess, maxElectionTimeouts) * float64(m.ElectionTimeout))
+	late := lateBy.Seconds() / m.ElectionTimeout.Seconds()
+	return time.Duration(min(factor*late*late, maxElectionTimeouts) * float64(m.ElectionTimeout))
 }
 
-func (m *Manager) isResting() bool {
-	until := m.yield.restUntil.Load()
-	return until != 0 && m.LeaseClock() < time.Duration(until)
+// restLeft returns how long the rest still lasts, or 0.
+func (m *Manager) restLeft() time.Duration {
+	if until := m.yield.restUntil.Load(); until != 0 {
+		return max(time.Duration(until)-m.LeaseClock(), 0)
+	}
+	return 0
 }
+
+func (m *Manager) isResting() bool { return m.restLeft() > 0 }
 
 // mustYield reports whether new work must wait. The caller must not hold Manager.Mu.
 //
 // Once the lease has ended, there is nothing left to protect, and a call may have to report that its session has ended.
 func (m *Manager) mustYield() bool {
-	if m.isReplicaSlow == nil || !(m.isResting() && m.lacksCPU()) && !m.IsRenewalLate() {
+	if m.isReplicaSlow == nil || !m.isResting() && !m.IsRenewalLate() {
 		return false
 	}
 	return m.SeemsOverloaded() && m.LeaseClock() < m.groups[0].Lease().Expiry
@@ -60,14 +67,14 @@ func (m *Manager) Yield(ctx context.Context) error {
 	return nil
 }
 
-// watchYield releases the waiting calls if the signs of an overload end without an acknowledgment. Thousands of calls may wait,
+// watchYield releases the waiting calls if the rest or the signs of an overload end without an acknowledgment. Thousands of calls may wait,
 // so one timer checks that for all of them.
 func (m *Manager) watchYield() {
 	y := &m.yield
 	if y.isWatched.Swap(true) {
 		return
 	}
-	m.Clock.AfterFunc(m.ElectionTimeout, func() {
+	m.Clock.AfterFunc(min(cmp.Or(m.restLeft(), m.ElectionTimeout), m.ElectionTimeout), func() {
 		y.isWatched.Store(false)
 		if m.Ctx.Err() == nil && m.mustYield() {
 			m.watchYield()
@@ -78,9 +85,12 @@ func (m *Manager) watchYield() {
 }
 
 // YieldHandshake waits until a handshake with a slot may start, or stop is closed. A handshake costs as much as several
-// batches, so in an overload only one follows each renewal that releases the acquires.
+// batches, so in an overload only one follows each renewal that releases the acquires. The caller must not hold Manager.Mu.
 func (m *Manager) YieldHandshake(stop <-chan struct{}) {
-	if ended := m.yield.overloadEnded.Wait(); m.IsOverloaded() || m.WasOverloaded() && !m.AllGroupsInContact() {
+	ended := m.yield.overloadEnded.Wait()
+	isWaitingForRenewal := m.IsOverloaded() && (m.isResting() || m.IsRenewalLate())
+	isReconnecting := m.WasOverloaded() && !m.AllGroupsInContact()
+	if isWaitingForRenewal || isReconnecting {
 		select {
 		case <-m.yield.handshake:
 		case <-ended:
@@ -89,34 +99,27 @@ func (m *Manager) YieldHandshake(stop <-chan struct{}) {
 	}
 }
 
-// endYieldLocked is called when a client's renewal is acknowledged. roundTrip is the time that it took, less the longest time
-// for which a replica may hold it back.
-func (m *Manager) endYieldLocked(took, roundTrip time.Duration) {
+// endYieldLocked is called when a client's renewal is acknowledged. See recordRenewalLocked for the arguments.
+func (m *Manager) endYieldLocked(took, heldBack time.Duration) {
 	if m.isReplicaSlow == nil {
 		return
 	}
-	if m.isResting() { // a starved replica holds nothing back
-		roundTrip = took
-	}
-	// The overloaded replica may be the owner of a slot. Its own clients would otherwise be the only ones that yield.
-	roundTrip = max(roundTrip, m.admissionGate.TakeLongestQueueing())
-	m.recordRenewalTime(roundTrip)
 	y := &m.yield
-	if !m.IsOverloaded() {
+	rest := m.restAfter(m.recordRenewalLocked(took, heldBack))
+	if rest > 0 { // all clients see the same delay, and must not return together
+		rest = m.Jitter.Around(rest)
+	}
+	until := int64(m.LeaseClock() + rest)
+	switch {
+	case !m.IsOverloaded():
 		y.restUntil.Store(0)
 		y.released.Notify()
 		y.overloadEnded.Notify()
-		return
-	}
-	until := int64(m.LeaseClock() + m.restAfter(roundTrip))
-	if m.isResting() {
+	case m.isResting(): // a faster renewal shortens the rest
 		y.restUntil.Store(min(y.restUntil.Load(), until))
-		if !m.lacksCPU() {
-			y.released.Notify()
-		}
-		return
+	default:
+		y.restUntil.Store(until)
+		y.released.Notify()
+		proc.Signal(y.handshake)
 	}
-	y.restUntil.Store(until)
-	y.released.Notify()
-	proc.Signal(y.handshake)
 }

@@ -37,6 +37,7 @@ func TestOverloadedClientTakesTurns(t *testing.T) {
 		for _, name := range []string{"second", simtest.NameInSlot(0, 0), simtest.NameInSlot(1, 0), simtest.NameInSlot(2, 0)} {
 			require.NoError(t, simtest.Acquired(t, c, name).Release(simtest.Soon(t))) // two round trips in its lane
 		}
+		simtest.Elapse(trip) // the rest after the last late renewal
 
 		began := time.Now()
 		var callers sync.WaitGroup
@@ -130,6 +131,7 @@ func slotTimeout(t *testing.T, trip time.Duration) (timeout time.Duration) {
 			require.NoError(t, err)
 			strict = append(strict, h)
 		}
+		congest(t, client, way, trip/2) // a sudden silence would make the client look for another link
 		congest(t, client, way, trip)
 
 		var callers sync.WaitGroup
@@ -155,11 +157,8 @@ func TestOverloadedClientWaitsLongerForASlot(t *testing.T) {
 	const election = quorumlock.DefaultElectionTimeout
 	quiet := slotTimeout(t, 0)
 	require.InDelta(t, quiet, slotTimeout(t, election/2), float64(election/2))
-	for _, trip := range []time.Duration{election, 2 * election} {
-		timeout := slotTimeout(t, trip)
-		require.Greater(t, timeout, quiet+2*election)
-		require.Less(t, timeout, quiet+8*election+protocol.HandshakeLimit(election), "the bound")
-	}
+	require.InDelta(t, quiet+2*election, slotTimeout(t, election), float64(election/2))
+	require.InDelta(t, quiet+4*election, slotTimeout(t, 2*election), float64(election/2), "the bound")
 }
 
 // Abandoning a link that is only slow would cost the hold, since the next link needs three round trips to renew.

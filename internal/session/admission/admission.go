@@ -28,12 +28,10 @@ type Gate struct {
 	lanes []lane
 
 	fast, strict    congestion
-	hasQueued       atomic.Bool
-	longestQueueing atomic.Int64
+	longestQueueing atomic.Int64 // see TakeLongestQueueing
 
 	mu            sync.Mutex    // guards the lanes and the fields below; no other lock is acquired under it
 	turnOverhead  time.Duration // moving average of the time from the start of a turn until its batch is sent
-	queueing      time.Duration // the decaying maximum of the delays that queueing explains
 	lastTurnStart time.Duration // when the active or the last turn began, by env.Uptime
 	cautiousUntil time.Duration // deadlineMargin applies until this uptime
 	current       *turn         // the active turn, or nil
@@ -96,7 +94,9 @@ func (g *Gate) Observe(lane int, s Sample) {
 	defer g.mu.Unlock()
 	l, now := &g.lanes[lane], g.env.Uptime()
 	l.observe(now, rtt, maxExcess, g.env.ElectionTimeout)
-	g.observeQueueingLocked(s, min(rtt, maxExcess))
+	if explained := int64(min(rtt, maxExcess)); s.Reported && explained > g.longestQueueing.Load() {
+		g.longestQueueing.Store(explained)
+	}
 	if g.unanswered == l {
 		g.unanswered = nil
 	}
@@ -106,19 +106,6 @@ func (g *Gate) Observe(lane int, s Sample) {
 		t.answered = true
 		g.turnOverhead += (now - rtt - g.lastTurnStart - g.turnOverhead) / 4
 		g.advanceLocked()
-	}
-}
-
-// observeQueueingLocked records how much of a round trip queueing explains. The caller must hold g.mu.
-func (g *Gate) observeQueueingLocked(s Sample, explained time.Duration) {
-	if !s.Reported {
-		return
-	}
-	g.longestQueueing.Store(max(g.longestQueueing.Load(), int64(explained)))
-	g.queueing = max(explained, g.queueing*3/4)
-	threshold := g.env.ElectionTimeout / congestionThresholdDivisor
-	if explained >= threshold || g.queueing < threshold {
-		g.hasQueued.Store(explained >= threshold)
 	}
 }
 
@@ -150,15 +137,20 @@ func (g *Gate) RoundTripOf(lane int) time.Duration {
 	return g.lanes[lane].congestedRTT(g.env.Uptime(), g.env.ElectionTimeout)
 }
 
-// HasQueued reports whether the latest batches have waited in queues, unless ForgetQueueing was called since. Unlike the
+// ForceTurns sets whether the slots take turns even while their round trips are normal.
+func (g *Gate) ForceTurns(forced bool) {
+	if g.fast.forced.Swap(forced) && !forced {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.unblockUncongestedLocked()
+	}
+}
+
+// HasQueued reports whether queueing has noticeably delayed a batch since the last call of TakeLongestQueueing. Unlike the
 // congestion of a lane, it takes only one sample, and lasts while no sample arrives. It takes no lock.
-func (g *Gate) HasQueued() bool { return g.hasQueued.Load() }
-
-// RecordQueueing makes HasQueued report true, for a queue that no batch has shown.
-func (g *Gate) RecordQueueing() { g.hasQueued.Store(true) }
-
-// ForgetQueueing is called when an answer has shown that the queues are gone.
-func (g *Gate) ForgetQueueing() { g.hasQueued.Store(false) }
+func (g *Gate) HasQueued() bool {
+	return time.Duration(g.longestQueueing.Load()) >= g.env.ElectionTimeout/congestionThresholdDivisor
+}
 
 // TakeLongestQueueing returns the longest delay of a batch that queueing explains, among those since the last call.
 func (g *Gate) TakeLongestQueueing() time.Duration { return time.Duration(g.longestQueueing.Swap(0)) }
@@ -254,6 +246,9 @@ const deadlineMargin, marginElectionTimeouts = 3, 10
 func (g *Gate) recordMissLocked() {
 	g.cautiousUntil = g.env.Uptime() + marginElectionTimeouts*g.env.ElectionTimeout
 }
+
+// Busy returns the ErrBusy of a call that would take about need, and has only left until its deadline.
+func Busy(need, left time.Duration) error { return &overloadError{need, left} }
 
 // An overloadError is the ErrBusy of a rejected call. It is formatted only on demand, since most calls of an overload end so.
 type overloadError struct{ need, left time.Duration }

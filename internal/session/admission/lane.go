@@ -36,6 +36,7 @@ type Path struct {
 // because a client calls each slot too rarely to detect an overload in time.
 type congestion struct {
 	active         atomic.Bool   // the tier is congested: slow, and a queueing delay explains that
+	forced         atomic.Bool   // see Gate.ForceTurns
 	slow           bool          // the excess is above the threshold, for whatever reason
 	explained      time.Duration // the decaying maximum of the excess that queueing delays can explain
 	slowSince      time.Duration // when the tier became slow, as the node's uptime
@@ -69,7 +70,7 @@ func (l *lane) observe(now, rtt, maxExcess, electionTimeout time.Duration) {
 	c.active.Store(c.slow && c.explained >= threshold)
 }
 
-func (l *lane) congested() bool { return l.congestion.active.Load() }
+func (l *lane) congested() bool { return l.congestion.active.Load() || l.congestion.forced.Load() }
 
 // averageRTT returns the lane's baseline plus the tier's smoothed excess.
 func (l *lane) averageRTT() time.Duration { return l.minRTT + l.congestion.smoothedExcess }

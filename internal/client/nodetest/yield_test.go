@@ -1,0 +1,93 @@
+package client_test
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+)
+
+// fastCallWhileTheLogStalls returns how long a fast pair takes that begins while the client's renewal is late. The log stalls for
+// 0.9 s, as in an election.
+func fastCallWhileTheLogStalls(t *testing.T, o quorumlock.Options) (took time.Duration) {
+	inIdleCluster(t, 0, func(t *testing.T, c *idleCluster) {
+		slot, owner := c.slotNotOf(c.leader())
+		client, _ := c.connect(owner%5+1, o, nil)
+		releaseAll(t, holdInEachSlot(t, client))
+		simtest.Elapse(3 * time.Second) // it measures its scheduling delay
+
+		c.sim.Pause(owner%5+1, true)
+		time.AfterFunc(900*time.Millisecond, c.sim.Heal)
+		strict := simtest.InBackground(func() (*quorumlock.Hold, error) { return client.Acquire(simtest.Soon(t), "job") })
+		simtest.Elapse(400 * time.Millisecond)
+		began := time.Now()
+		require.NoError(t, lockWithin(client, simtest.NameInSlot(slot, 0), time.Minute))
+		took = time.Since(began)
+		require.NoError(t, (<-strict).Err)
+	})
+	return took
+}
+
+func TestElectionDelaysNoFastCall(t *testing.T) {
+	require.Zero(t, fastCallWhileTheLogStalls(t, quorumlock.Options{}))
+}
+
+func TestFastCallYieldsToALateRenewalInAnOverload(t *testing.T) {
+	var o quorumlock.Options
+	probe.InstallSchedulingDelay(&o, func() time.Duration { return 20 * time.Millisecond })
+	require.Equal(t, 500*time.Millisecond, fastCallWhileTheLogStalls(t, o))
+}
+
+// A sentFrames stream counts the frames of one type that the client sends.
+type sentFrames struct {
+	link.Stream
+	kind  byte
+	count *atomic.Int32
+}
+
+func (s sentFrames) Send(frame []byte) error {
+	if frame[0] == s.kind {
+		s.count.Add(1)
+	}
+	return s.Stream.Send(frame)
+}
+
+func TestClientOpensOneSlotAtATime(t *testing.T) {
+	inIdleCluster(t, 0, func(t *testing.T, c *idleCluster) {
+		client, way := c.connect(1, quorumlock.Options{}, nil)
+		way.SetFaults(simtest.Slow(time.Second))
+		began := time.Now()
+		var inOneRoundTrip atomic.Int32
+		require.NoError(t, callEvery(0, shard.Slots, func(slot int) error {
+			_, err := client.Acquire(simtest.Soon(t), simtest.NameInSlot(slot, 0))
+			if time.Since(began) < 1500*time.Millisecond {
+				inOneRoundTrip.Add(1)
+			}
+			return err
+		}))
+		require.EqualValues(t, 1, inOneRoundTrip.Load())
+	})
+}
+
+func TestSlowLinkGetsNoCopiesOfABatch(t *testing.T) {
+	inIdleCluster(t, 0, func(t *testing.T, c *idleCluster) {
+		var entries atomic.Int32
+		client, way := c.connect(1, quorumlock.Options{SessionTTL: time.Minute}, func(s link.Stream) link.Stream {
+			return sentFrames{s, protocol.FrameEntry, &entries}
+		})
+		simtest.Acquired(t, client, "first")
+		way.SetReachable()
+		way.SetFaults(simtest.Slow(3500 * time.Millisecond))
+		entries.Store(0)
+		simtest.Acquired(t, client, "second")
+		require.LessOrEqual(t, entries.Load(), int32(2), "one copy may precede the first sign of slowness")
+	})
+}
