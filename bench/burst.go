@@ -49,19 +49,23 @@ func (b *bench) burstClients(ctx context.Context, c *cluster, event string) erro
 	if _, err := clients.ask(ctx, order{Do: "keep", Locks: n}); err != nil {
 		return err
 	}
+
+	s := stage{c, clients, row{Job: burstJob, System: quorumlockName, Callers: n, Locks: n}}
+	calm := amount{calmShare * b.plan.burstRate, fastShare}
 	if event != coldStart {
 		if _, err := clients.ask(ctx, order{Do: "first use", Callers: n}); err != nil {
 			return err
 		}
+		if _, err := b.steady(ctx, s, calm); err != nil { // it shows which latency is normal
+			return err
+		}
 	}
 
-	s := stage{c, clients, row{Job: burstJob, System: quorumlockName, Callers: n, Locks: n}}
-	t := trial{amount: amount{b.plan.burstRate, fastShare}, event: event, length: b.plan.death}
-	t.tail = b.recoveryTail(s, amount{calmShare * t.rate, fastShare})
+	t := trial{amount: amount{b.plan.burstRate, fastShare}, event: event, length: b.plan.death, tail: b.recoveryTail(s, calm)}
 	t.tail.GiveUp = true // the load has not gone while its calls are waiting
 	switch event {
 	case crowdJoins:
-		t.rate /= 2 // about the peak
+		t.rate /= 2 // the connections are the rest of the burst
 		return b.connectAmid(ctx, s, t)
 	case leaderDies:
 		return b.killAmid(ctx, s, t)

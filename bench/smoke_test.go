@@ -263,7 +263,7 @@ func holdSmoke(t *testing.T) {
 func instancesSmoke(t *testing.T) {
 	b := tiny(t, []string{quorumlockName}, instancesJob)
 	b.plan.instanceCallers, b.plan.idle, b.plan.turn, b.plan.lone = []int{3}, 50*time.Millisecond, 50*time.Millisecond, 50*time.Millisecond
-	want := []string{"strict_3_vs_peers", "fast_3_vs_peers", "strict_leader_p50_ms", "fast_follower_p99_ms"}
+	want := []string{"strict_3_vs_peers", "fast_3_vs_peers", "strict_3_slow_fsync_vs_usual", "strict_leader_p50_ms", "fast_follower_p99_ms"}
 	if _, err := exec.LookPath("redis-server"); err == nil {
 		b.systems, want = append(b.systems, rueidisName), append(want, "fast_3_vs_redis")
 	}
@@ -280,9 +280,10 @@ func instancesSmoke(t *testing.T) {
 }
 
 func loadSmoke(t *testing.T) {
-	b := tiny(t, []string{quorumlockName}, coldJob, surgeJob, zonesJob)
+	b := tiny(t, []string{quorumlockName}, coldJob, surgeJob, burstJob, zonesJob)
 	b.plan.clients, b.plan.surgeClients, b.plan.offer, b.plan.mixOffer, b.plan.recovery = 10, 4, 500*time.Millisecond, 500*time.Millisecond, 200*time.Millisecond
 	b.plan.coldRate, b.plan.surgeRates, b.plan.zoneRate = 200, []float64{200}, 100
+	b.plan.burstRate, b.plan.burstCrowds, b.plan.death = 400, 2, 600*time.Millisecond
 	var err error
 	b.built.lean.path, err = os.Executable()
 	require.NoError(t, err)
@@ -290,7 +291,8 @@ func loadSmoke(t *testing.T) {
 	require.Empty(t, b.missing)
 	figures := b.rows.figures()
 	for _, name := range []string{"cold_slowest_second_share", "cold_sessions_lost", "surge_6x_vs_peak", "surge_6x_fast_locks_lost", "surge_connect_errors",
-		"surge_connect_fast_locks_lost", "cold_strict_p99_vs_warm", "cold_fast_p99_vs_warm", "cold_fast_p99_with_first_second_ms"} {
+		"surge_connect_fast_locks_lost", "cold_strict_p99_vs_warm", "cold_fast_p99_vs_warm", "cold_fast_p99_with_first_second_ms",
+		"burst_cold_sessions_lost", "burst_connect_errors", "burst_death_sessions_lost"} {
 		require.NotNil(t, figureOf(figures, name), name)
 	}
 	require.GreaterOrEqual(t, figureOf(figures, "zones_p50_leader_quorumlock").value, 1.0, "an acquire crosses the delay")
