@@ -114,6 +114,21 @@ func (m *Manager) renewLoop() {
 	}
 }
 
+// renewalHeadStartLocked returns by how much a renewal is sent early, because its acknowledgment may be slow. It is at most half
+// of the usual interval. A replica takes no head start, since more entries would keep a congested path between replicas full.
+func (g *Group) renewalHeadStartLocked(ttl time.Duration) time.Duration {
+	m := g.manager
+	longest := sessions.RenewEvery(ttl) / 2
+	isClient := m.isReplicaSlow != nil
+	switch {
+	case !isClient:
+		return 0
+	case m.wasOverloadedWithin(memoryInElectionTimeouts): // the next renewal may take much longer than the last, or need a new link
+		return longest
+	}
+	return min(g.renewals.roundTrip(), longest)
+}
+
 // nextRenewals returns the groups in which a renewal is due, and the time until the next one, which is negative if
 // there is none.
 func (m *Manager) nextRenewals() (wait time.Duration, due []*Group) {
@@ -128,11 +143,7 @@ func (m *Manager) nextRenewals() (wait time.Duration, due []*Group) {
 		if shortest == 0 {
 			continue
 		}
-		roundTrip := g.renewals.roundTrip()
-		if m.wasOverloadedWithin(memoryInElectionTimeouts) { // the next renewal may take much longer than the last, or need a new link
-			roundTrip = shortest
-		}
-		left := g.renewals.lastAckedSendTime + m.renewInterval(shortest, roundTrip) - m.LeaseClock()
+		left := g.renewals.lastAckedSendTime + m.renewInterval(shortest, g.renewalHeadStartLocked(shortest)) - m.LeaseClock()
 		if sent := g.renewals.sent; len(sent) > 0 && m.IsOverloaded() { // see renewalPatience
 			left = max(left, sent[len(sent)-1].at+shortest/5-m.LeaseClock())
 		}

@@ -17,12 +17,12 @@ const (
 	starvationDivisor = 20
 )
 
-// renewInterval returns the time between two renewals. A process that is starved of CPU, or whose renewals take long, sees
-// them applied later. So it sends them earlier.
-func (m *Manager) renewInterval(ttl, roundTrip time.Duration) time.Duration {
+// renewInterval returns the time between two renewals. A process that is starved of CPU sees its renewals applied
+// later, so it sends them earlier. The caller may ask for a head start for another reason, and the longer one counts.
+func (m *Manager) renewInterval(ttl, headStart time.Duration) time.Duration {
 	every := sessions.RenewEvery(ttl)
 	starvation := m.Scheduling.Slack(cpuWaitsPerRenewal) // the expected total delay of that many waits
-	return max(every-max(starvation, min(roundTrip, every/2)), every/4)
+	return max(every-max(starvation, headStart), every/4)
 }
 
 // explainCPUStarvation returns the error for an expired local lease of the given length. That is err, with a note about
