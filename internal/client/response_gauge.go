@@ -14,7 +14,7 @@ type responseGauge struct {
 
 	mu       sync.Mutex    // a leaf lock
 	conn     *muxConn      // nil if the replica is too old to answer pings
-	baseline time.Duration // the fastest answer on conn
+	baseline time.Duration // how long the handshake of conn took, less its time in queues
 	pingedAt time.Duration // uptime of the gauge's last ping
 	slowest  time.Duration // the slowest recent answer, or 0 if none was slow
 	slowAt   time.Duration // uptime of the last slow answer

@@ -10,7 +10,7 @@ import (
 )
 
 // A client's acquires yield to its renewals: none starts while a renewal is late because of an overload. Otherwise the
-// acquires would keep the replicas too busy to renew anybody. See "Overload" in docs/design/clients.md.
+// acquires would keep the replicas too busy to renew anybody. See "Yielding to renewals" in docs/design/clients.md.
 
 // A yieldState has the work that waits for a renewal.
 type yieldState struct {

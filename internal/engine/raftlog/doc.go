@@ -71,5 +71,6 @@
 // power loss. A record counts as saved once it is written and the watermark is renamed to cover it. The kernel may
 // still lose the record, if a writeback fails. Open then finds that the log ends before its watermark, and fails. Open
 // also fails if the cache ID has changed, since the watermark itself may then be out of date. A goroutine syncs the
-// segments in the background, and an error fails the store. The full argument is in docs/design/storage.md.
+// segments in the background, and an error fails the store. Writes wait for a sync that hangs for several seconds.
+// The full argument is in docs/design/storage.md.
 package raftlog
