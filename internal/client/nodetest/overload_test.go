@@ -91,16 +91,17 @@ func congest(t *testing.T, client *quorumlock.Node, way *lab.Route, trip time.Du
 	require.NoError(t, h.Release(simtest.Soon(t)))
 }
 
-// A slotStall loses one frame to a slot, and notes when the client sends the next.
+// A slotStall loses one frame to a slot. It notes when that happens, and when the client sends the next frame.
 type slotStall struct {
 	link.Stream
-	armed *atomic.Bool
-	sent  chan<- time.Time
+	armed      *atomic.Bool
+	lost, sent chan<- time.Time
 }
 
 func (s slotStall) Send(frame []byte) error {
 	if isPing := len(frame) == 4 && frame[2] == 0; /* stream */ protocol.IsStreamsFrame(frame) && !isPing {
 		if s.armed.CompareAndSwap(true, false) {
+			s.lost <- time.Now()
 			return nil
 		}
 		select {
@@ -114,10 +115,11 @@ func (s slotStall) Send(frame []byte) error {
 // slotTimeout returns how long a client without a hold waits for a slot to answer, while its strict calls take so long.
 func slotTimeout(t *testing.T, trip time.Duration) (timeout time.Duration) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		way, armed, sent := l.NewRoute(1), new(atomic.Bool), make(chan time.Time)
+		way, armed := l.NewRoute(1), new(atomic.Bool)
+		lost, sent := make(chan time.Time, 1), make(chan time.Time)
 		client, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{}, func(ctx context.Context) (link.Stream, error) {
 			s, err := way.Dial(ctx)
-			return slotStall{s, armed, sent}, err
+			return slotStall{s, armed, lost, sent}, err
 		})
 		require.NoError(t, err)
 		defer client.Close()
@@ -131,8 +133,12 @@ func slotTimeout(t *testing.T, trip time.Duration) (timeout time.Duration) {
 			require.NoError(t, err)
 			strict = append(strict, h)
 		}
-		congest(t, client, way, trip/2) // a sudden silence would make the client look for another link
-		congest(t, client, way, trip)
+		for _, slowed := range []time.Duration{trip / 8, trip / 4, trip / 2} { // a sudden silence would end the link
+			congest(t, client, way, slowed)
+		}
+		for range 6 { // until the client's moving average has caught up
+			congest(t, client, way, trip)
+		}
 
 		var callers sync.WaitGroup
 		defer callers.Wait()
@@ -142,11 +148,11 @@ func slotTimeout(t *testing.T, trip time.Duration) (timeout time.Duration) {
 			}
 		})
 		armed.Store(true)
-		began := time.Now()
 		callers.Go(func() {
 			_, err := client.Acquire(t.Context(), "fast/job")
 			assert.NoError(t, err)
 		})
+		began := <-lost // the acquire may first yield to a renewal
 		timeout = (<-sent).Sub(began)
 		way.SetFaults(lab.Faults{})
 	})
