@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -61,19 +62,20 @@ func (s sentFrames) Send(frame []byte) error {
 }
 
 func TestClientOpensOneSlotAtATime(t *testing.T) {
+	const trip = 400 * time.Millisecond
 	inIdleCluster(t, 0, func(t *testing.T, c *idleCluster) {
 		client, way := c.connect(1, quorumlock.Options{}, nil)
-		way.SetFaults(simtest.Slow(time.Second))
-		began := time.Now()
-		var inOneRoundTrip atomic.Int32
+		way.SetFaults(simtest.Slow(trip))
+		grantedAt := make([]time.Time, shard.Slots)
 		require.NoError(t, callEvery(0, shard.Slots, func(slot int) error {
 			_, err := client.Acquire(simtest.Soon(t), simtest.NameInSlot(slot, 0))
-			if time.Since(began) < 1500*time.Millisecond {
-				inOneRoundTrip.Add(1)
-			}
+			grantedAt[slot] = time.Now()
 			return err
 		}))
-		require.EqualValues(t, 1, inOneRoundTrip.Load())
+		slices.SortFunc(grantedAt, time.Time.Compare)
+		for i := 1; i < len(grantedAt); i++ {
+			require.GreaterOrEqual(t, grantedAt[i].Sub(grantedAt[i-1]), trip, "two opens overlapped")
+		}
 	})
 }
 
