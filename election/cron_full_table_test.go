@@ -146,6 +146,7 @@ func TestDeathsCountOnceTheTableHasRoom(t *testing.T) {
 			}
 			defer j.start(eachHour, election.AtLeastOnce(), nodes...)()
 			require.Eventually(t, func() bool { return strings.Count(j.logged(), "run failed") >= 6+turn }, 10*time.Minute, time.Second)
+			synctest.Wait() // a retry at this same instant must not get room between its refusal and its outcome
 			require.Len(t, j.all(), 1, "a retry waits until it can be stored")
 			for i := range 3 {
 				require.NoError(t, x.Node(1).Admin().ForgetJob(t.Context(), fmt.Sprint("tenant/", i, "/0")))
