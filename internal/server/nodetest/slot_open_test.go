@@ -74,7 +74,7 @@ func requireFastLocks(t *testing.T, l *simtest.Links, want int) {
 func TestStaleOpenIsRefused(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		o, batch := newRawOpener(t, l, 1), provisionalBatch(1, simtest.NameInSlot(0, 0))
-		o.send(slotOpen(quorumlock.DefaultElectionTimeout*41/10).Frame(), batch)
+		o.send(slotOpen(quorumlock.DefaultElectionTimeout*31/10).Frame(), batch)
 		requireFastLocks(t, l, 0)
 		o.send(slotOpen(quorumlock.DefaultElectionTimeout/10).Frame(), batch)
 		requireFastLocks(t, l, 1)
