@@ -20,13 +20,13 @@ import (
 
 // A muteLink keeps the hello that is sent over it, and answers nothing.
 type muteLink struct {
-	hello  []byte
+	hello  atomic.Pointer[[]byte] // each attempt to connect has a goroutine of its own
 	closed chan struct{}
 	once   sync.Once
 }
 
 func (l *muteLink) Send(frame []byte) error {
-	l.hello = frame
+	l.hello.Store(&frame)
 	return nil
 }
 
@@ -42,7 +42,7 @@ func heldBack(b *simtest.AddressBook) (dial link.Dial, deliver func()) {
 	b.Way.SetReachable(1)
 	first := &muteLink{closed: make(chan struct{})}
 	dial = func(ctx context.Context) (link.Stream, error) {
-		if first.hello == nil {
+		if first.hello.Load() == nil {
 			return first, nil
 		}
 		return b.Way.Dial(ctx)
@@ -50,7 +50,7 @@ func heldBack(b *simtest.AddressBook) (dial link.Dial, deliver func()) {
 	return dial, func() {
 		s, err := b.Way.Dial(b.T.Context())
 		require.NoError(b.T, err)
-		require.NoError(b.T, s.Send(first.hello))
+		require.NoError(b.T, s.Send(*first.hello.Load()))
 		simtest.Elapse(2 * protocol.HandshakeTimeout(0))
 	}
 }
@@ -101,7 +101,7 @@ func TestAbandonedHelloOfAnOlderVersion(t *testing.T) {
 
 func TestReplicaAllowsASlowHandshakeButNoEndlessOne(t *testing.T) {
 	simtest.RunWithAddressBook(t, "no hello", func(t *testing.T, b *simtest.AddressBook) {
-		b.Lead(b.Cluster(func(*quorumlock.Options) {})[1])
+		b.Lead(b.Cluster(nil)[1])
 		b.Way.SetReachable(1)
 		s, err := b.Way.Dial(t.Context())
 		require.NoError(t, err)
