@@ -84,7 +84,11 @@ func (g *responseGauge) check() (wasSlow, isOverdue bool) {
 // take another way.
 func (c *Client) IsReplicaSlow() bool {
 	wasSlow, isOverdue := c.gauge.check()
-	return wasSlow || isOverdue && !c.router.hasSideConns() && c.hostedReplica(c.cluster.binding.Load()) == nil
+	if wasSlow || !isOverdue {
+		return wasSlow
+	}
+	hasAnotherWay := c.router.hasSideConns() || c.hostedReplica(c.cluster.binding.Load()) != nil
+	return !hasAnotherWay
 }
 
 // answersSlowly reports whether answers do arrive, but late and for lack of processor time. It may send a ping.

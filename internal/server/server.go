@@ -70,8 +70,8 @@ type serverGroup struct {
 
 func newServer(ls *local.State, tenants *tenant.Registry, reader protocol.Reader, backend tierBackend) *Server {
 	srv := &Server{
-		slotHandshakes: newHandshakeGate(), Env: ls.Env, backend: backend, local: ls, reader: reader, tenants: tenants, warnLimiter: rate.Sometimes{First: 10, Interval: time.Second},
-		conns: make(map[uint64]*clientConn),
+		Env: ls.Env, backend: backend, local: ls, reader: reader, tenants: tenants, warnLimiter: rate.Sometimes{First: 10, Interval: time.Second},
+		conns: make(map[uint64]*clientConn), slotHandshakes: newHandshakeGate(),
 	}
 	for _, g := range ls.Groups {
 		srv.groups = append(srv.groups, &serverGroup{Group: g, srv: srv})

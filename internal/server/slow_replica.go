@@ -8,24 +8,38 @@ const movesPerStep, moveStepsPerElection = 4, 10
 
 // SetSlow records whether this replica's CPU or disk delays far exceed a peer's. If so, it asks its clients to switch replicas.
 func (s *Server) SetSlow(slow bool) {
-	s.Mu.Lock()
-	wasSlow, ended := s.slowEnded != nil, make(chan struct{})
-	switch {
-	case slow && !wasSlow:
-		s.slowEnded = ended
-	case !slow && wasSlow:
-		close(s.slowEnded)
-		s.slowEnded = nil
-		for _, cc := range s.conns {
-			cc.setAskedToMoveLocked(false)
-		}
+	if !slow {
+		s.stopAskingToMove()
+		return
 	}
+	s.Mu.Lock()
+	if s.slowEnded != nil { // it is asking already
+		s.Mu.Unlock()
+		return
+	}
+	ended := make(chan struct{})
+	s.slowEnded = ended
 	s.Mu.Unlock()
-	if slow && !wasSlow {
-		s.Go(func() {
-			for s.askSomeToMove(ended) && s.Sleep(s.ElectionTimeout/moveStepsPerElection, ended) {
+	s.Go(func() {
+		for s.askSomeToMove(ended) {
+			if !s.Sleep(s.ElectionTimeout/moveStepsPerElection, ended) {
+				return
 			}
-		})
+		}
+	})
+}
+
+// stopAskingToMove also tells the clients that were asked that they may stay.
+func (s *Server) stopAskingToMove() {
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	if s.slowEnded == nil {
+		return
+	}
+	close(s.slowEnded)
+	s.slowEnded = nil
+	for _, cc := range s.conns {
+		cc.setAskedToMoveLocked(false)
 	}
 }
 

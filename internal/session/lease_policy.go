@@ -42,12 +42,10 @@ type ttlLease struct{}
 
 func (ttlLease) leaseLengthLocked(ttl time.Duration) time.Duration     { return sessions.Trust(ttl) }
 func (ttlLease) renewalTTLLocked(shortest time.Duration) time.Duration { return shortest }
-func (ttlLease) onSnapshotLocked(g *Group, renewal uint64) {
-	g.ackRenewalLocked(renewal)
-}
-func (ttlLease) beforeSessionOpenLocked(*Group)     {}
-func (ttlLease) stopTimersLocked()                  {}
-func (ttlLease) expiryCauseLocked(s *Session) error { return s.manager.OutageError() }
+func (ttlLease) onSnapshotLocked(g *Group, renewal uint64)             { g.ackRenewalLocked(renewal) }
+func (ttlLease) beforeSessionOpenLocked(*Group)                        {}
+func (ttlLease) stopTimersLocked()                                     {}
+func (ttlLease) expiryCauseLocked(s *Session) error                    { return s.manager.OutageError() }
 
 func (ttlLease) prepareBatchLocked(g *Group, _ *batch) (renewal uint64, at int64) {
 	return g.nextRenewalLocked(), g.manager.Clock.Now().UnixMilli()

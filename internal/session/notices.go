@@ -57,7 +57,7 @@ func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
 				applied = append(applied, b)
 				m.observeBatch(b, &notices[i])
 			}
-			if e.Kind == lockfsm.Renewed && m.isReplicaSlow != nil {
+			if e.Kind == lockfsm.Renewed && m.isClient() {
 				m.signs.replicaStarved.Store(protocol.SaysStarved(&notices[i]))
 			}
 			g.applyNoticeLocked(&e, (*noticeDetails)(&notices[i]))

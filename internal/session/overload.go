@@ -21,6 +21,15 @@ type overloadSigns struct {
 	lastSeenAt     atomic.Int64 // the uptime of the last renewal that was acknowledged during an overload, or 0
 }
 
+// isClient reports whether this manager serves the strict tier of a client. No other manager watches for an overload.
+func (m *Manager) isClient() bool { return m.isReplicaSlow != nil }
+
+// isRecent reports whether an uptime is less than the given number of election timeouts ago. An uptime of 0 means never.
+func (m *Manager) isRecent(uptime *atomic.Int64, electionTimeouts time.Duration) bool {
+	at := time.Duration(uptime.Load())
+	return at != 0 && m.Uptime() < at+electionTimeouts*m.ElectionTimeout
+}
+
 // lateAfter returns how long a renewal may take before it is late, not counting the time that a replica holds it back.
 func (m *Manager) lateAfter() time.Duration {
 	return time.Duration(m.signs.pathTime.Load()) + m.ElectionTimeout/4
@@ -51,10 +60,12 @@ func (m *Manager) recordRenewalLocked(took, heldBack time.Duration) (lateBy time
 	if s.replicaStarved.Load() || m.admissionGate.HasQueued() {
 		s.queueingAt.Store(int64(m.Uptime()))
 	}
-	at := time.Duration(s.queueingAt.Load())
-	s.sawQueueing.Store(at != 0 && m.Uptime() < at+memoryInElectionTimeouts*m.ElectionTimeout)
+	s.sawQueueing.Store(m.isRecent(&s.queueingAt, memoryInElectionTimeouts))
 	longestQueueing := m.admissionGate.TakeLongestQueueing()
-	if path := time.Duration(s.pathTime.Load()); !m.LacksCPU() && !m.WasOverloaded() && (path == 0 || took < path) {
+	pathTime := time.Duration(s.pathTime.Load())
+	metNoQueue := !m.LacksCPU() && !m.WasOverloaded()
+	isShortest := pathTime == 0 || took < pathTime
+	if metNoQueue && isShortest {
 		s.pathTime.Store(int64(max(took, 1)))
 	}
 	if s.replicaStarved.Load() && m.WasOverloaded() { // a starved replica holds little back
@@ -80,7 +91,7 @@ func (m *Manager) LacksCPU() bool {
 // IsOverloaded reports whether this client's renewals are late for lack of processor time. It takes no lock, and is always
 // false in a replica.
 func (m *Manager) IsOverloaded() bool {
-	return m.isReplicaSlow != nil && m.LacksCPU() && (m.signs.slowRenewal.Load() || m.IsRenewalLate())
+	return m.isClient() && m.LacksCPU() && (m.signs.slowRenewal.Load() || m.IsRenewalLate())
 }
 
 // WasOverloaded is like IsOverloaded, but stays true while the work that was put off is being done.
@@ -89,12 +100,11 @@ func (m *Manager) WasOverloaded() bool {
 }
 
 func (m *Manager) wasOverloadedWithin(electionTimeouts time.Duration) bool {
-	at := time.Duration(m.signs.lastSeenAt.Load())
-	return m.IsOverloaded() || at != 0 && m.Uptime() < at+electionTimeouts*m.ElectionTimeout
+	return m.IsOverloaded() || m.isRecent(&m.signs.lastSeenAt, electionTimeouts)
 }
 
 // SeemsOverloaded is like IsOverloaded, but needs no report: it is also true while the replica is slow to answer a ping. It may
 // send a ping. The caller must not hold Manager.Mu.
 func (m *Manager) SeemsOverloaded() bool {
-	return m.IsOverloaded() || m.isReplicaSlow != nil && m.isReplicaSlow()
+	return m.isClient() && (m.IsOverloaded() || m.isReplicaSlow())
 }

@@ -86,7 +86,8 @@ func (g *Group) ackRenewalLocked(number uint64) bool {
 		return false
 	}
 	took := now - g.renewals.lastAckedSendTime
-	m.endYieldLocked(took, took-g.renewals.roundTrips[0])
+	heldBack := took - g.renewals.roundTrips[0]
+	m.endYieldLocked(took, heldBack)
 	return true
 }
 
@@ -119,9 +120,8 @@ func (m *Manager) renewLoop() {
 func (g *Group) renewalHeadStartLocked(ttl time.Duration) time.Duration {
 	m := g.manager
 	longest := sessions.RenewEvery(ttl) / 2
-	isClient := m.isReplicaSlow != nil
 	switch {
-	case !isClient:
+	case !m.isClient():
 		return 0
 	case m.wasOverloadedWithin(memoryInElectionTimeouts): // the next renewal may take much longer than the last, or need a new link
 		return longest

@@ -54,11 +54,12 @@ func (m *SlotManager) stopTimersLocked() { m.link.CancelPoll() }
 
 func (m *SlotManager) renewalPendingLocked() bool { return m.group.renewals.acked < m.renewal.number }
 
-// batchesSufficeLocked reports whether the client neither holds a lock nor waits in a queue, and has a batch in flight or an
-// overloaded cluster. Separate renewals would then only add to an overload.
+// batchesSufficeLocked reports whether the client neither holds a lock nor waits in a queue, and has a batch in flight, an
+// overloaded cluster or no link. Separate renewals would then only add to an overload.
 func (m *SlotManager) batchesSufficeLocked() bool {
 	hasBatch := len(m.group.proposer.inFlight) > 0 && m.link.AllowsDormancy()
-	return (hasBatch || m.parent.IsOverloaded() || !m.link.HasLink()) && !m.holdsOrWaitsLocked()
+	isRenewalUseless := hasBatch || m.parent.IsOverloaded() || !m.link.HasLink()
+	return isRenewalUseless && !m.holdsOrWaitsLocked()
 }
 
 // untilRenewalLocked returns the time until the next renewal is due, and the interval between two.

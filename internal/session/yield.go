@@ -40,14 +40,13 @@ func (m *Manager) restLeft() time.Duration {
 
 func (m *Manager) isResting() bool { return m.restLeft() > 0 }
 
+func (m *Manager) isRestingOrLate() bool { return m.isResting() || m.IsRenewalLate() }
+
 // mustYield reports whether new work must wait. The caller must not hold Manager.Mu.
 //
 // Once the lease has ended, there is nothing left to protect, and a call may have to report that its session has ended.
 func (m *Manager) mustYield() bool {
-	if m.isReplicaSlow == nil || !m.isResting() && !m.IsRenewalLate() {
-		return false
-	}
-	return m.SeemsOverloaded() && m.LeaseClock() < m.groups[0].Lease().Expiry
+	return m.isClient() && m.isRestingOrLate() && m.SeemsOverloaded() && m.LeaseClock() < m.groups[0].Lease().Expiry
 }
 
 // Yield waits until new work may start, or the node stops. It returns ctx.Err() if ctx is done first. It waits for one
@@ -88,7 +87,7 @@ func (m *Manager) watchYield() {
 // batches, so in an overload only one follows each renewal that releases the acquires. The caller must not hold Manager.Mu.
 func (m *Manager) YieldHandshake(stop <-chan struct{}) {
 	ended := m.yield.overloadEnded.Wait()
-	isWaitingForRenewal := m.IsOverloaded() && (m.isResting() || m.IsRenewalLate())
+	isWaitingForRenewal := m.IsOverloaded() && m.isRestingOrLate()
 	isReconnecting := m.WasOverloaded() && !m.AllGroupsInContact()
 	if isWaitingForRenewal || isReconnecting {
 		select {
@@ -101,7 +100,7 @@ func (m *Manager) YieldHandshake(stop <-chan struct{}) {
 
 // endYieldLocked is called when a client's renewal is acknowledged. See recordRenewalLocked for the arguments.
 func (m *Manager) endYieldLocked(took, heldBack time.Duration) {
-	if m.isReplicaSlow == nil {
+	if !m.isClient() {
 		return
 	}
 	y := &m.yield
