@@ -150,3 +150,9 @@ func (g *Group) Client(key [16]byte) (id sessions.ID) {
 	g.Machine.View(func(state lockfsm.View) { id = state.Client(key) })
 	return id
 }
+
+// CountClients returns the number of clients that the group knows.
+func (g *Group) CountClients() (n int) {
+	g.Machine.View(func(state lockfsm.View) { n = state.CountClients() })
+	return n
+}

@@ -194,3 +194,6 @@ func (f *FSM) resetEffects() {
 		f.effects, f.names = nil, nil
 	}
 }
+
+// CountClients returns the number of enrolled clients.
+func (v View) CountClients() int { return len(v.f.clientNumbers) }

@@ -156,6 +156,28 @@ func TestNothingMovesIfAllAreStarved(t *testing.T) {
 	})
 }
 
+func TestNothingMovesIfClientsOverloadMostReplicas(t *testing.T) {
+	inStarvedSim(t, func(t *testing.T, x *starvedSim) {
+		l := simtest.NewLinks(x.nodes)
+		defer l.Serving.Wait()
+		for range 32 {
+			client, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{}, l.Dial)
+			require.NoError(t, err)
+			defer client.Close()
+		}
+		x.holdInAllSlots()
+		before := x.owners()
+		for range 3 { // the load comes in waves
+			x.starve(busyDelay, 1, 2, 4, 5)
+			require.Zero(t, x.termsIn(reaction))
+			x.starve(busyDelay, 1)
+			require.Zero(t, x.termsIn(reaction))
+		}
+		require.Equal(t, before, x.owners())
+		require.EqualValues(t, 1, x.termsIn(3*reaction), "only the leader stays slow")
+	})
+}
+
 func TestNothingMovesToAnOlderVersion(t *testing.T) {
 	inStarvedSim(t, func(t *testing.T, x *starvedSim) {
 		report := func(id uint64, yes bool) { x.Alter(func() { x.Replicas[id].Unreporting = !yes }) }
