@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+
+	"github.com/quorumlock/quorumlock/internal/engine/osdisk"
 )
 
 // A watermark records a position up to which the log is known to have been durable, so that Open can detect a lost
@@ -54,7 +56,7 @@ func (s *Store) advanceWatermark(sequence uint64) error {
 	}
 	err := fs.ErrNotExist
 	if s.watermark.segment != 0 {
-		err = s.fs.Rename(s.path(s.watermark.name()), s.path(next.name()))
+		err = s.renameWatermark(s.watermark.name(), next.name())
 	}
 	if errors.Is(err, fs.ErrNotExist) { // also if a cleanup job deleted the empty file, which must not stop the replica
 		err = s.create(next.name())
@@ -66,6 +68,13 @@ func (s *Store) advanceWatermark(sequence uint64) error {
 		return fmt.Errorf("write the watermark of %s: %w", segmentFileName(seg.number), err)
 	}
 	return nil
+}
+
+func (s *Store) renameWatermark(from, to string) error {
+	if dir, ok := s.dirFile.(osdisk.Renamer); ok {
+		return dir.Rename(from, to)
+	}
+	return s.fs.Rename(s.path(from), s.path(to))
 }
 
 // checkNotTruncated returns an error if the newest segment, seg, ends in a way that no crash can explain. b holds its

@@ -2,7 +2,7 @@
 
 package replica
 
-import "github.com/lni/vfs"
+import "github.com/quorumlock/quorumlock/internal/engine/osdisk"
 
 // logFS is the file system of the Raft log.
-var logFS = vfs.Default
+var logFS = osdisk.FS

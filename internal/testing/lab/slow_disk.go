@@ -5,9 +5,11 @@ import (
 	"time"
 
 	"github.com/lni/vfs"
+
+	"github.com/quorumlock/quorumlock/internal/engine/osdisk"
 )
 
-// MachineDisk is the operating system's file system.
+// MachineDisk is the operating system's file system. Unlike with osdisk.FS, a wrapper sees every rename.
 var MachineDisk = vfs.Default
 
 // A SlowDisk is the operating system's file system with an adjustable sync delay.
@@ -17,7 +19,7 @@ type SlowDisk struct {
 }
 
 // NewSlowDisk returns a disk with no sync delay.
-func NewSlowDisk() *SlowDisk { return &SlowDisk{FS: vfs.Default} }
+func NewSlowDisk() *SlowDisk { return &SlowDisk{FS: osdisk.FS} }
 
 // SetSyncDelay adds a delay to each later file sync.
 func (d *SlowDisk) SetSyncDelay(delay time.Duration) { d.syncDelay.Store(int64(delay)) }

@@ -35,7 +35,8 @@ var mayImport = map[string][]string{
 	// The replicated log, which knows nothing of locks.
 	"internal/engine/raft":      {},
 	"internal/engine/writelock": {},
-	"internal/engine/raftlog":   {"internal/engine/writelock"},
+	"internal/engine/osdisk":    {},
+	"internal/engine/raftlog":   {"internal/engine/osdisk", "internal/engine/writelock"},
 	"internal/engine/memlog":    {"internal/engine/raft"},
 	"internal/engine/peer":      {"internal/engine/raft", "internal/engine/writelock", "internal/pkg/backoff", "internal/pkg/hostport", "internal/pkg/proc", "internal/typed"},
 	"internal/engine/datadir":   {"internal/engine/peer", "internal/engine/raft", "internal/engine/raftlog", "internal/engine/writelock", "internal/pkg/errs", "internal/pkg/hostport"},
@@ -97,7 +98,7 @@ var mayImport = map[string][]string{
 	// Test support. A package that is not named has only tests, or imports nothing of this module.
 	"internal/testing/...":         {},
 	"internal/testing/crew":        {"internal/testing/subprocess"},
-	"internal/testing/lab":         {"internal/link"},
+	"internal/testing/lab":         {"internal/engine/osdisk", "internal/link"},
 	"internal/testing/lockfsmtest": {"queue", "sessions", "fencing", "internal/state/lockfsm", "internal/state/wire"},
 	"internal/testing/reporttest":  {"internal/discovery/report", "internal/engine/peer"},
 	"internal/testing/testenv":     {"internal/engine/raft", "internal/testing/ports", "internal/testing/subprocess"},
