@@ -113,3 +113,28 @@ func testReplicaJoins(t *testing.T) {
 	n++
 	c.converge(n)
 }
+
+func TestPromotionRaisesAnEventAndMessagesDoNot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSimulatedReplicas(t, 2)
+		c.openAll()
+		c.propose(c.leader(), "begun")
+		c.addNonVoter(3)
+		c.converge(1)
+		time.Sleep(10 * electionTimeout) // an event follows a read, which may need several attempts
+		for _, r := range c.running {
+			r.membershipEvents.Store(0)
+		}
+
+		c.propose(3, "no change")
+		c.settle()
+		for id, r := range c.running {
+			require.Zero(t, r.membershipEvents.Load(), "replica %d", id)
+		}
+
+		c.changeSoon(3, raft.Change{Kind: raft.PromoteMember, Replica: 3}, func(m raft.Membership) bool { return m.Member(3).Voting })
+		for id, r := range c.running {
+			testenv.Eventually(t, fmt.Sprint("an event at replica ", id), func() bool { return r.membershipEvents.Load() > 0 })
+		}
+	})
+}

@@ -50,13 +50,19 @@ func (r *registry) Create(string, uint64, config.TargetValidator) (raftio.INodeR
 
 func (r *registry) Close() error { return nil }
 
-// Add is called by dragonboat for each member, and for each incoming message.
-func (r *registry) Add(shard, replica uint64, _ string) {
+// messageSource is the source address of all incoming messages, by which Add tells them from membership changes.
+const messageSource = "peer"
+
+// Add is called by dragonboat for each member that is added or promoted, and for each incoming message.
+func (r *registry) Add(shard, replica uint64, address string) {
 	key := raftio.GetNodeInfo(shard, replica)
 	r.mu.RLock()
-	_, ok := r.known[key]
+	_, isKnown := r.known[key]
 	r.mu.RUnlock()
-	if ok {
+	if isKnown {
+		if address != messageSource {
+			r.signalChange()
+		}
 		return
 	}
 	r.mu.Lock()

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -221,6 +222,8 @@ type testReplica struct {
 	leads   chan leadership
 	refused chan error
 	left    chan struct{} // has a token when another has said goodbye
+
+	membershipEvents atomic.Int64
 }
 
 func (r *testReplica) close() error { return r.host.Close() }
@@ -300,6 +303,8 @@ func (c *replicas) tryOpen(id uint64) (*testReplica, error) {
 		},
 		OnFailure:  func(err error) { r.refused <- err },
 		OnPeerLeft: func() { proc.Signal(r.left) },
+
+		OnMembershipChange: func() { r.membershipEvents.Add(1) },
 	})
 	if err != nil {
 		require.Nil(c.t, r.host)
