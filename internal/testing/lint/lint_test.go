@@ -50,7 +50,7 @@ var mayLink = map[string][]string{
 // that it is given.
 const dragonboat = "github.com/lni/"
 
-var mayRaft = []string{"internal/engine/replica", "internal/engine/datadir", "internal/engine/filter", "internal/engine/raftlog", "internal/testing/lab"}
+var mayRaft = []string{"internal/engine/replica", "internal/engine/datadir", "internal/engine/filter", "internal/engine/osdisk", "internal/engine/raftlog", "internal/testing/lab"}
 
 // pure are the files that are told and never ask: of their answers, all replicas
 // must have the same. The state and rules of discovery are pure so that a table can test them.
