@@ -218,6 +218,22 @@ func (b *bench) instanceLatency(ctx context.Context, d deployment, t tier) error
 	return nil
 }
 
+// instanceGoals returns the goals for the throughput with Discover. The strict tier should beat Peers, whose grants wait for an fsync.
+func instanceGoals(tier string, callers int) (toPeers, toRedis *goal) {
+	isStrict := tier == strictTier.name
+	switch {
+	case isStrict && (callers == replicas || callers == fewInstanceCallers):
+		return least(1.5), nil
+	case isStrict && callers == goalCallers:
+		return least(0.9), least(1.2)
+	case callers == fewInstanceCallers:
+		return least(0.9), least(1)
+	case callers == goalCallers:
+		return least(0.9), nil
+	}
+	return nil, nil
+}
+
 func (rs *rows) instanceFigures() (fs []figure) {
 	for _, r := range rs.of(instancesJob) {
 		if r.System != discoverName {
@@ -229,20 +245,15 @@ func (rs *rows) instanceFigures() (fs []figure) {
 			rs.over(&fs, "instances_idle_"+where+"_cpu_vs_peers", "processor time of an idle "+where+" with Discover, to Peers",
 				r.key(), "cpu_percent", key{r.Job, peersName, 0, 0, r.Where}, "cpu_percent", nil)
 		case where == everywhere:
-			var toPeers, toRedis *goal
-			switch r.Callers {
-			case fewInstanceCallers:
-				toPeers, toRedis = least(0.9), least(1)
-			case goalCallers:
-				toPeers = least(0.9)
-			}
+			toPeers, toRedis := instanceGoals(kind, r.Callers)
+			redis := key{r.Job, sharedRedisName, r.Callers, 0, fastTier.name + ", " + everywhere}
 			name, what := fmt.Sprintf("instances_%s_%d", kind, r.Callers), fmt.Sprintf("%s pairs/s, %d callers in five processes with Discover", kind, r.Callers)
 			rs.over(&fs, name+"_vs_peers", what+", to Peers", r.key(), "pairs_per_s", key{r.Job, peersName, r.Callers, 0, r.Where}, "pairs_per_s", toPeers)
 			rs.over(&fs, name+"_secret_vs_plaintext", what+" and a secret, to without",
 				key{r.Job, secretName, r.Callers, 0, r.Where}, "pairs_per_s", r.key(), "pairs_per_s", least(0.85))
 			rs.over(&fs, name+"_slow_fsync_vs_usual", what+" and 2 ms more for each fsync, to without",
 				key{r.Job, slowSyncName, r.Callers, 0, r.Where}, "pairs_per_s", r.key(), "pairs_per_s", least(0.95))
-			rs.over(&fs, name+"_vs_redis", what+", to one Redis", r.key(), "pairs_per_s", key{r.Job, sharedRedisName, r.Callers, 0, r.Where}, "pairs_per_s", toRedis)
+			rs.over(&fs, name+"_vs_redis", what+", to one Redis", r.key(), "pairs_per_s", redis, "pairs_per_s", toRedis)
 		default:
 			for _, p := range []string{"p50", "p99"} {
 				fs = rs.plain(fs, fmt.Sprintf("instances_%s_%s_%s_ms", kind, where, p),

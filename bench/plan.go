@@ -53,6 +53,7 @@ type plan struct {
 	burstRate    float64   // operations a second in a burst
 	burstCrowds  int       // the processes of its clients
 	zoneRate     float64   // acquires a second while the replicas are apart
+	zoneRounds   int       // at lightZoneRate
 	busy         busyPlan
 	healing      healingPlan
 	applies      string
@@ -74,12 +75,12 @@ func fullPlan() plan {
 		clients: wantClients, moreClients: 10_000, crowds: 4, kept: wantLocks, keptInDeaths: 100_000,
 		rate: wantOperations, rates: []float64{500, 2000, 4500, 9000, 13_500, wantOperations, 24_000, 32_000},
 		offer: 5 * time.Second, mixOffer: 2 * time.Second, recovery: 7 * time.Second, death: 12 * time.Second, hold: 10 * time.Second,
-		coldRate: 4500, surgeClients: 300, surgeRates: []float64{9000, 13_500, 18_000, 24_000, 32_000, 42_000, 56_000, 75_000}, zoneRate: 2700,
+		coldRate: 4500, surgeClients: 300, surgeRates: []float64{9000, 13_500, 18_000, 24_000, 32_000, 42_000, 56_000, 75_000}, zoneRate: 2700, zoneRounds: 5,
 		burstRate: 9000, burstCrowds: 60,
 		busy:    fullBusyPlan(),
 		healing: fullHealingPlan(),
 		applies: "1s", watched: "1000000x", once: "2x", listed: []int{20_000, 200_000, wantLocks},
-		instanceCallers: []int{fewInstanceCallers, goalCallers},
+		instanceCallers: []int{replicas, fewInstanceCallers, goalCallers},
 	}
 }
 
@@ -94,7 +95,7 @@ func shortPlan() plan {
 		clients: 60, moreClients: 120, crowds: 2, kept: 6000, keptInDeaths: 6000,
 		rate: 1200, rates: []float64{1200},
 		offer: 400 * time.Millisecond, mixOffer: 400 * time.Millisecond, recovery: 600 * time.Millisecond, death: 1500 * time.Millisecond, hold: time.Second,
-		coldRate: 1200, surgeClients: 20, surgeRates: []float64{1200}, zoneRate: 300,
+		coldRate: 1200, surgeClients: 20, surgeRates: []float64{1200}, zoneRate: 300, zoneRounds: 2,
 		burstRate: 1200, burstCrowds: 2,
 		busy:    shortBusyPlan(),
 		healing: shortHealingPlan(),

@@ -117,5 +117,22 @@ func TestZonesCompareTheP99WithEtcd(t *testing.T) {
 	}
 	printed := printedGoals(light(quorumlockName, 40), light(etcdName, 20))
 	require.Contains(t, printed, "to etcd 2 at most 1 MISSED")
-	require.Equal(t, 1, strings.Count(printed, "at most"), "the goal of the p50 is for the full load")
+	require.Contains(t, printed, "in the worst round 2 at most 1 MISSED")
+	require.Equal(t, 2, strings.Count(printed, "at most"), "the goal of the p50 is for the full load")
+}
+
+func TestZonesReportTheWorstRound(t *testing.T) {
+	var rs rows
+	addRound := func(system string, p99 float64) {
+		rs.add(row{Job: zonesJob, System: system, Where: zonePlace(atLeader, lightZoneRate), Values: map[string]float64{"p99_ms": p99}})
+	}
+	for _, p99 := range []float64{10, 40, 10} {
+		addRound(quorumlockName, p99)
+		addRound(etcdName, 20)
+	}
+	require.InDelta(t, 0.5, figureOf(rs.figures(), "zones_p99_leader_vs_etcd").value, 1e-9)
+	require.InDelta(t, 2, figureOf(rs.figures(), "zones_p99_leader_vs_etcd_worst").value, 1e-9)
+
+	addRound(quorumlockName, 10)
+	require.Nil(t, figureOf(rs.figures(), "zones_p99_leader_vs_etcd_worst"), "etcd has missed a round")
 }

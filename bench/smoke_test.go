@@ -265,7 +265,7 @@ func instancesSmoke(t *testing.T) {
 	b.plan.instanceCallers, b.plan.idle, b.plan.turn, b.plan.lone = []int{3}, 50*time.Millisecond, 50*time.Millisecond, 50*time.Millisecond
 	want := []string{"strict_3_vs_peers", "fast_3_vs_peers", "strict_3_slow_fsync_vs_usual", "strict_leader_p50_ms", "fast_follower_p99_ms"}
 	if _, err := exec.LookPath("redis-server"); err == nil {
-		b.systems, want = append(b.systems, rueidisName), append(want, "fast_3_vs_redis")
+		b.systems, want = append(b.systems, rueidisName), append(want, "strict_3_vs_redis", "fast_3_vs_redis")
 	}
 	if _, ok := processorTime(); ok {
 		want = append(want, "idle_leader_cpu_percent", "idle_follower_cpu_percent")
@@ -283,6 +283,7 @@ func loadSmoke(t *testing.T) {
 	b := tiny(t, []string{quorumlockName}, coldJob, surgeJob, burstJob, zonesJob)
 	b.plan.clients, b.plan.surgeClients, b.plan.offer, b.plan.mixOffer, b.plan.recovery = 10, 4, 500*time.Millisecond, 500*time.Millisecond, 200*time.Millisecond
 	b.plan.coldRate, b.plan.surgeRates, b.plan.zoneRate = 200, []float64{200}, 100
+	b.plan.zoneRounds = 1
 	b.plan.burstRate, b.plan.burstCrowds, b.plan.death = 400, 2, 600*time.Millisecond
 	var err error
 	b.built.lean.path, err = os.Executable()

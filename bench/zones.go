@@ -35,7 +35,7 @@ func (b *bench) zones(ctx context.Context) {
 	for _, name := range systems {
 		b.zoneTurns(ctx, name, idleZoneRate, b.plan.offer*3/5, atLeader, atFollower)
 	}
-	for range b.plan.rounds {
+	for range b.plan.zoneRounds {
 		for _, name := range systems {
 			b.zoneTurns(ctx, name, lightZoneRate, b.plan.offer, atLeader)
 		}
@@ -90,7 +90,27 @@ func (rs *rows) zoneFigures() (fs []figure) {
 		}
 		fs = append(fs, f)
 	}
-	rs.over(&fs, "zones_p99_leader_vs_etcd", "acquire p99 at the "+light+", to etcd",
-		key{zonesJob, quorumlockName, 0, 0, light}, "p99_ms", key{zonesJob, etcdName, 0, 0, light}, "p99_ms", most(1))
+	own, etcd := key{zonesJob, quorumlockName, 0, 0, light}, key{zonesJob, etcdName, 0, 0, light}
+	what := "acquire p99 at the " + light + ", to etcd"
+	rs.over(&fs, "zones_p99_leader_vs_etcd", what, own, "p99_ms", etcd, "p99_ms", most(1))
+	if worst, ok := highestRatio(rs.rounds[own]["p99_ms"], rs.rounds[etcd]["p99_ms"]); ok {
+		fs = append(fs, figure{key: "zones_p99_leader_vs_etcd_worst", what: what + ", in the worst round", value: worst, goal: most(1),
+			callsFailed: rs.timesFailedCalls(own, "p99_ms")})
+	}
 	return fs
+}
+
+// highestRatio compares two systems round by round. It reports false unless both have a value for each round.
+func highestRatio(own, peer []float64) (highest float64, ok bool) {
+	if len(own) == 0 || len(own) != len(peer) {
+		return 0, false
+	}
+	for round := range own {
+		r, ok := ratio(own[round], peer[round], true /* measured */)
+		if !ok {
+			return 0, false
+		}
+		highest = max(highest, r)
+	}
+	return highest, true
 }
