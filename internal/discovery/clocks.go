@@ -38,6 +38,27 @@ func median(offsets []time.Duration) (offset time.Duration, isAgreed bool) {
 	return offset, agreeing > 1 && 2*agreeing > len(offsets)
 }
 
+// A clockComparison has readings of other clocks. It stays true when this process's wall clock is set, unlike an offset.
+type clockComparison struct {
+	env      *proc.Env
+	readings []reading
+}
+
+// medianAt applies median to this process's clock and the readings. now is the lease clock.
+func (c clockComparison) medianAt(wall time.Time, now time.Duration) (offset time.Duration, isAgreed bool) {
+	offsets := []time.Duration{0}
+	for _, r := range c.readings {
+		offsets = append(offsets, r.offset(wall, now))
+	}
+	return median(offsets)
+}
+
+// offsetAt returns what must be added to wall, which was just read, to get the median clock.
+func (c clockComparison) offsetAt(wall time.Time) time.Duration {
+	offset, _ := c.medianAt(wall, c.env.LeaseClock())
+	return offset
+}
+
 // clocks is what an instance knows about the time. Instance.mu guards it.
 type clocks struct {
 	env      *proc.Env                   // has this process's clocks
@@ -61,23 +82,24 @@ type peerClock struct {
 	reading
 }
 
-// compare returns the offset of the median among this instance's clock and the other clocks. It records the agreed time,
-// unless there are fewer than quorum clocks.
-func (c *clocks) compare(others []peerClock, quorum int) time.Duration {
-	wall := c.env.Clock.Now()
-	now := c.env.LeaseClock()
-	offsets := []time.Duration{0}
+// compare compares this instance's clock with the other clocks. It records the agreed time, unless there are fewer than
+// quorum clocks.
+func (c *clocks) compare(others []peerClock, quorum int) clockComparison {
+	comparison := clockComparison{env: c.env}
 	for _, other := range others {
-		offsets = append(offsets, other.offset(wall, now))
+		comparison.readings = append(comparison.readings, other.reading)
 	}
-	if c.agreed.unixMilli != 0 && len(offsets)%2 == 0 { // it breaks a tie
-		offsets = append(offsets, c.agreed.offset(wall, now))
+	numClocks := 1 + len(others)
+	if c.agreed.unixMilli != 0 && numClocks%2 == 0 { // it breaks a tie
+		comparison.readings = append(comparison.readings, c.agreed)
 	}
-	offset, isAgreed := median(offsets)
-	if 1+len(others) < quorum {
-		return offset
+	if numClocks < quorum {
+		return comparison
 	}
 
+	wall := c.env.Clock.Now()
+	now := c.env.LeaseClock()
+	offset, isAgreed := comparison.medianAt(wall, now)
 	var agreed reading
 	var reference time.Duration
 	if isAgreed {
@@ -92,7 +114,7 @@ func (c *clocks) compare(others []peerClock, quorum int) time.Duration {
 		}
 	}
 	c.set(agreed, outlier)
-	return offset
+	return comparison
 }
 
 // agreedTime returns the time on which most clocks agree in Unix milliseconds, or 0 if there is none.
@@ -134,7 +156,7 @@ func (c *clocks) describe(address string, lead time.Duration, isAgreed bool) str
 }
 
 // compareClocksLocked calls clocks.compare with the clocks at the given addresses that were read lately.
-func (in *Instance) compareClocksLocked(addresses []string, quorum int) time.Duration {
+func (in *Instance) compareClocksLocked(addresses []string, quorum int) clockComparison {
 	now := in.LeaseClock()
 	var others []peerClock
 	for _, address := range addresses {

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -27,8 +26,9 @@ func (in *Instance) maybeFoundLocked() {
 	if !decision.Propose {
 		return
 	}
-	clockOffset := in.compareClocksLocked(in.state.List.Addresses, 1 /* quorum */)
-	start := in.Clock.Now().Add(clockOffset)
+	comparison := in.compareClocksLocked(in.state.List.Addresses, 1 /* quorum */)
+	wall := in.Clock.Now()
+	start := wall.Add(comparison.offsetAt(wall))
 	if in.Discovery.NeedsGrace() {
 		start = start.Add(in.cfg.Grace)
 	}
@@ -39,12 +39,12 @@ func (in *Instance) maybeFoundLocked() {
 	in.state.Propose(now, c)
 	in.applyStateLocked()
 	ctx := in.lifetime.ctx
-	in.Go(func() { in.found(ctx, c, decision.Others, clockOffset) })
+	in.Go(func() { in.found(ctx, c, decision.Others, comparison) })
 }
 
 // found proposes c to the other instances, and starts its first replica if all accept. ctx ends if this instance gives
 // c up.
-func (in *Instance) found(ctx context.Context, c *report.Cluster, others []*report.Report, clockOffset time.Duration) {
+func (in *Instance) found(ctx context.Context, c *report.Cluster, others []*report.Report, comparison clockComparison) {
 	proposing, cancel := in.Clock.WithTimeout(ctx, in.times.Stuck)
 	defer cancel()
 	carryovers := make([]*backup.Carryover, 1+len(others))
@@ -82,7 +82,7 @@ func (in *Instance) found(ctx context.Context, c *report.Cluster, others []*repo
 	in.hostLocked(report.FounderID, in.dir.UseEmpty, func(cfg *ReplicaConfig) {
 		cfg.Engine.Members = map[uint64]string{report.FounderID: in.state.Address()}
 		cfg.Restore = in.restorationLocked(carryovers)
-		cfg.Restore.ClockOffset = clockOffset
+		cfg.Restore.ClockOffset = comparison.offsetAt
 	})
 }
 

@@ -34,7 +34,9 @@ const (
 // tick (scheduled run) of each job, and the lock delays (how long a lock stays unavailable after its holder is lost).
 // Sessions and held locks are not restored.
 type Restoration struct {
-	ClockOffset time.Duration // corrects this process's wall clock
+	// ClockOffset returns the correction of a time that was just read from this process's wall clock. It is a function,
+	// because the clock may be set during the grace period. It must take no lock, and may be nil.
+	ClockOffset func(wall time.Time) time.Duration
 
 	info              locktype.BackupInfo
 	backedUpClusterID [16]byte      // ID of the backed-up cluster; zero if it had none
@@ -164,7 +166,11 @@ func (r *Restoration) part(i uint64, now time.Time) *wire.RestorePart {
 // clock has been wrong, because it puts the tokens ahead of the clock, and a later restore from another backup could
 // then start below them.
 func (r *Restoration) tokenUpperBound(now time.Time) fencing.Token {
-	byClock, since := session.TokenAt(now.Add(r.ClockOffset)), now.Sub(r.info.At)
+	corrected := now
+	if r.ClockOffset != nil {
+		corrected = now.Add(r.ClockOffset(now))
+	}
+	byClock, since := session.TokenAt(corrected), now.Sub(r.info.At)
 	if since <= 0 {
 		return max(byClock, r.token+TokenJump)
 	}

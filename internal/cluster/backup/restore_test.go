@@ -62,7 +62,7 @@ func TestClockOffsetMovesOnlyTheClocksToken(t *testing.T) {
 	at := time.Unix(1_796_000_000, 0)
 	now := at.Add(time.Second)
 	for _, offset := range []time.Duration{-time.Hour, time.Minute} {
-		r := &Restoration{ClockOffset: offset, info: locktype.BackupInfo{At: at}}
+		r := &Restoration{ClockOffset: func(time.Time) time.Duration { return offset }, info: locktype.BackupInfo{At: at}}
 		require.EqualValues(t, now.Add(offset).UnixMicro(), r.tokenUpperBound(now))
 		r.token = 1 << 52
 		require.Equal(t, r.token+1_000_000, r.tokenUpperBound(now))

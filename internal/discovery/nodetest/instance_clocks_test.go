@@ -68,3 +68,32 @@ func TestOneWrongClockAmongThreeChangesNothing(t *testing.T) {
 		})
 	}
 }
+
+func TestFoundersClockIsSetDuringTheGracePeriod(t *testing.T) {
+	for name, c := range map[string]struct {
+		instances     int
+		before, after time.Duration // the lead of the founder's clock
+	}{
+		"it was behind":       {3, -time.Hour, 0},
+		"it was ahead":        {3, time.Hour, 0},
+		"it jumps ahead":      {3, 0, time.Hour},
+		"it jumps back":       {3, 0, -time.Hour},
+		"it was behind alone": {1, -time.Hour, 0},
+		"it was ahead alone":  {1, time.Hour, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d := testcluster.New(t, testcluster.Discover(0))
+				began := time.Now()
+				founder, clock := addWithClock(d, c.before)
+				d.Add(c.instances - 1)
+				time.Sleep(6 * time.Second)
+				require.Contains(t, founder.Status().Health.Summary, "grants no locks")
+				clock.SetWall(c.after)
+				token := int64(founder.Hold("name").Token())
+				require.Greater(t, token, began.UnixMicro())
+				require.LessOrEqual(t, token, time.Now().Add(100*time.Millisecond).UnixMicro())
+			})
+		})
+	}
+}
