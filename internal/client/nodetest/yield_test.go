@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"context"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -91,5 +92,23 @@ func TestSlowLinkGetsNoCopiesOfABatch(t *testing.T) {
 		entries.Store(0)
 		simtest.Acquired(t, client, "second")
 		require.LessOrEqual(t, entries.Load(), int32(2), "one copy may precede the first sign of slowness")
+	})
+}
+
+func TestDroppedSlotClientReturnsItsQuota(t *testing.T) {
+	inIdleCluster(t, 0, func(t *testing.T, c *idleCluster) {
+		o := quorumlock.Options{Quotas: []quorumlock.Quota{{Holds: 1}}}
+		probe.InstallSchedulingDelay(&o, func() time.Duration { return 20 * time.Millisecond })
+		client, way := c.connect(1, o, nil)
+		name := simtest.NameInSlot(0, 0)
+		require.NoError(t, lockWithin(client, name, time.Second))
+
+		way.SetPaused(true)
+		require.ErrorIs(t, lockWithin(client, name, 100*time.Millisecond), context.DeadlineExceeded)
+		simtest.Elapse(4 * time.Second) // a renewal is late
+		way.Cut()
+		way.SetPaused(false)
+		simtest.Elapse(time.Minute)
+		require.NoError(t, lockWithin(client, name, time.Second))
 	})
 }
