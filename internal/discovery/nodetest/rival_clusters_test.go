@@ -80,8 +80,11 @@ func TestCachedAnswerWithAReusedAddressStopsNothing(t *testing.T) {
 		hold := d.Add(3)[0].Hold("name")
 		d.Terminate(old)
 		old.Host.Boot()
-		other.ScheduleOn(old.Host).Start()
+		stranger := other.ScheduleOn(old.Host)
+		heal := d.Partition(stranger) // a last call to the old address would delay its bootstrap by 30 s
+		stranger.Start()
 		other.AwaitHealthy(time.Minute)
+		heal()
 		d.List.AnswerWith(func(*testcluster.Node) ([]string, error) { return d.List.At(before), nil })
 		time.Sleep(4 * time.Second)
 		require.Less(t, time.Since(before), 30*time.Second)
