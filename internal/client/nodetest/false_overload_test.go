@@ -74,3 +74,17 @@ func TestShortStallIsNoOverload(t *testing.T) {
 		})
 	}
 }
+
+// The client's link to a slot gets past the frozen replica before its main link does.
+func TestFrozenMainLinkBlocksNoSlotThatHasLeftIt(t *testing.T) {
+	inIdleCluster(t, 0, func(t *testing.T, c *idleCluster) {
+		_, frozen := c.slotNotOf(c.leader())
+		slot, _ := c.slotNotOf(frozen)
+		client, way := c.warmClient(frozen)
+		way.SetReachable(frozen) // only for the main link
+		c.freeze(frozen)
+		simtest.Acquired(t, client, simtest.NameInSlot(slot, 0))
+		simtest.Elapse(2 * time.Second) // a renewal is late
+		require.NoError(t, lockWithin(client, simtest.NameInSlot(slot, 1), 200*time.Millisecond))
+	})
+}
