@@ -42,10 +42,3 @@ func AddQueueingDelay(frame []byte, relay time.Duration) []byte {
 	}
 	return wire.AppendNotices(append(make([]byte, 0, len(frame)+4), FrameNotices), notices)
 }
-
-// SetStarved records in the notice of a renewal that the replica lacks processor time. A slot's owner must not call it, since it
-// uses the same field for its lease. Clients of earlier releases ignore the field in the strict tier.
-func SetStarved(n *wire.Notice) { n.RequestSeq = 1 }
-
-// SaysStarved reports whether SetStarved was called for the notice of a renewal in the strict tier.
-func SaysStarved(n *wire.Notice) bool { return n.RequestSeq != 0 }

@@ -144,8 +144,11 @@ func (g *serverGroup) notifyLocked(e *lockfsm.Effect) {
 		if lease, leaseCapped := g.srv.backend.maxLease(); leaseCapped {
 			maxLeaseMillis := uint64(lease / time.Millisecond)
 			notice.RequestSeq = maxLeaseMillis // a renewal has no request number, so it reuses the field
-		} else if g.srv.Scheduling.Slack(1 /* wakeup */) > 0 {
-			protocol.SetStarved(&notice)
+		} else {
+			protocol.SetReplicaLoad(&notice, protocol.ReplicaLoad{
+				IsStarved: g.srv.Scheduling.Slack(1 /* wakeup */) > 0,
+				IsCrowded: g.Machine.ViewLocked().CountClients() >= protocol.CrowdSize,
+			})
 		}
 	}
 	switch state := g.Machine.ViewLocked(); {

@@ -58,7 +58,7 @@ func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
 				m.observeBatch(b, &notices[i])
 			}
 			if e.Kind == lockfsm.Renewed && m.isClient() {
-				m.signs.replicaStarved.Store(protocol.SaysStarved(&notices[i]))
+				m.recordReplicaLoadLocked(protocol.ReplicaLoadOf(&notices[i]))
 			}
 			g.applyNoticeLocked(&e, (*noticeDetails)(&notices[i]))
 		}

@@ -3,6 +3,8 @@ package session
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
 // This file tells a client whether its cluster is overloaded. A late renewal alone is no sign of that, since an election, a
@@ -14,6 +16,8 @@ const memoryInElectionTimeouts = 4
 // overloadSigns are what a client knows of an overload. They are written with Manager.Mu held, and read without it.
 type overloadSigns struct {
 	replicaStarved atomic.Bool  // the linked replica said so in its last welcome or acknowledgment
+	crowded        atomic.Bool  // the last acknowledgment said that the cluster has many clients
+	overrunAt      atomic.Int64 // the uptime of the last acknowledgment that said both, or 0
 	sawQueueing    atomic.Bool  // there was a sign of queueing shortly before the last acknowledgment
 	queueingAt     atomic.Int64 // the uptime of the last acknowledgment with such a sign, or 0
 	slowRenewal    atomic.Bool  // the last acknowledged renewal was late
@@ -30,9 +34,18 @@ func (m *Manager) isRecent(uptime *atomic.Int64, electionTimeouts time.Duration)
 	return at != 0 && m.Uptime() < at+electionTimeouts*m.ElectionTimeout
 }
 
+// isReplicaOverrun reports whether the linked replica has lately been starved, in a cluster with many clients.
+func (m *Manager) isReplicaOverrun() bool {
+	return m.isRecent(&m.signs.overrunAt, memoryInElectionTimeouts)
+}
+
 // lateAfter returns how long a renewal may take before it is late, not counting the time that a replica holds it back.
 func (m *Manager) lateAfter() time.Duration {
-	return time.Duration(m.signs.pathTime.Load()) + m.ElectionTimeout/4
+	allowance := m.ElectionTimeout / 4
+	if m.isReplicaOverrun() {
+		allowance /= 2
+	}
+	return time.Duration(m.signs.pathTime.Load()) + allowance
 }
 
 // IsRenewalLate reports whether any group's renewal is outstanding and late. It takes no lock.
@@ -51,6 +64,15 @@ func (m *Manager) RecordWelcome(isStarved bool) {
 	defer m.Mu.Unlock()
 	m.signs.replicaStarved.Store(isStarved)
 	m.signs.pathTime.Store(0)
+}
+
+// recordReplicaLoadLocked is called before recordRenewalLocked, with what the acknowledgment says of its replica.
+func (m *Manager) recordReplicaLoadLocked(load protocol.ReplicaLoad) {
+	m.signs.replicaStarved.Store(load.IsStarved)
+	m.signs.crowded.Store(load.IsCrowded)
+	if load.IsStarved && load.IsCrowded {
+		m.signs.overrunAt.Store(int64(m.Uptime()))
+	}
 }
 
 // recordRenewalLocked is called when a client's renewal is acknowledged. It took the given time, of which the replica may have
@@ -72,7 +94,11 @@ func (m *Manager) recordRenewalLocked(took, heldBack time.Duration) (lateBy time
 		heldBack = 0
 	}
 	// The overloaded replica may be the owner of a slot. Its own clients would otherwise be the only ones that yield.
-	lateBy = max(max(took-heldBack, longestQueueing)-m.lateAfter(), 0)
+	delay := max(took-heldBack, longestQueueing)
+	if s.crowded.Load() { // one renewal may have been lucky in this process's run queue, which the clients of a process share
+		delay = max(delay, m.Scheduling.Slack(4 /* wakeups */))
+	}
+	lateBy = max(delay-m.lateAfter(), 0)
 	s.slowRenewal.Store(lateBy > 0)
 	if m.IsOverloaded() {
 		s.lastSeenAt.Store(int64(m.Uptime()))

@@ -18,16 +18,26 @@ type yieldState struct {
 	isWatched     atomic.Bool    // see watchYield
 	handshake     chan struct{}  // signaled when one handshake may go on
 	overloadEnded proc.Broadcast
-	restUntil     atomic.Int64 // by LeaseClock; see restAfter; written with Manager.Mu held
+	restUntil     atomic.Int64  // by LeaseClock; see restAfter; written with Manager.Mu held
+	releasedAt    time.Duration // the uptime at which an acknowledgment last released the acquires; Manager.Mu guards it
 }
+
+// maxRestInElectionTimeouts limits a rest.
+const maxRestInElectionTimeouts = 10
 
 // restAfter returns how long new work waits after a renewal that an overload has made late by the given time. With a thousand
 // clients, even one batch per client and round trip can be too much. The rest grows with the square of the delay, so that a mild
 // overload costs little throughput.
 func (m *Manager) restAfter(lateBy time.Duration) time.Duration {
-	const factor, maxElectionTimeouts = 8, 10
+	const factor = 8
+	if !m.signs.crowded.Load() {
+		return 0
+	}
 	late := lateBy.Seconds() / m.ElectionTimeout.Seconds()
-	return time.Duration(min(factor*late*late, maxElectionTimeouts) * float64(m.ElectionTimeout))
+	if m.isReplicaOverrun() {
+		late *= 2
+	}
+	return time.Duration(min(factor*late*late, maxRestInElectionTimeouts) * float64(m.ElectionTimeout))
 }
 
 // restLeft returns how long the rest still lasts, or 0.
@@ -49,8 +59,8 @@ func (m *Manager) mustYield() bool {
 	return m.isClient() && m.isRestingOrLate() && m.SeemsOverloaded() && m.LeaseClock() < m.groups[0].Lease().Expiry
 }
 
-// Yield waits until new work may start, or the node stops. It returns ctx.Err() if ctx is done first. It waits for one
-// acknowledgment at most, since in a lasting overload the next renewal is late already.
+// Yield waits until new work may start, or the node stops. It returns ctx.Err() if ctx is done first. It does not check
+// again once it is released, since in a lasting overload the next renewal is late already.
 func (m *Manager) Yield(ctx context.Context) error {
 	released := m.yield.released.Wait()
 	if !m.mustYield() {
@@ -112,13 +122,24 @@ func (m *Manager) endYieldLocked(took, heldBack time.Duration) {
 	switch {
 	case !m.IsOverloaded():
 		y.restUntil.Store(0)
+		y.releasedAt = m.Uptime()
 		y.released.Notify()
 		y.overloadEnded.Notify()
 	case m.isResting(): // a faster renewal shortens the rest
 		y.restUntil.Store(min(y.restUntil.Load(), until))
+	case m.othersAwaitRenewalLocked(took - heldBack):
+		y.restUntil.Store(until)
 	default:
 		y.restUntil.Store(until)
+		y.releasedAt = m.Uptime()
 		y.released.Notify()
 		proc.Signal(y.handshake)
 	}
+}
+
+// othersAwaitRenewalLocked reports whether the acquires must rest first, after a renewal with the given round trip. After an election,
+// all clients are short of lease, and the acquires of the first ones to be renewed would delay the renewals of the others.
+func (m *Manager) othersAwaitRenewalLocked(roundTrip time.Duration) bool {
+	hasWaitedLong := m.Uptime()-m.yield.releasedAt >= maxRestInElectionTimeouts*m.ElectionTimeout
+	return m.isReplicaOverrun() && roundTrip > m.ElectionTimeout && !hasWaitedLong
 }

@@ -112,3 +112,32 @@ func TestDroppedSlotClientReturnsItsQuota(t *testing.T) {
 		require.NoError(t, lockWithin(client, name, time.Second))
 	})
 }
+
+// slowestCallOfAStarvedClient returns the longest of several acquires by a client that waits 250 ms for a processor.
+func slowestCallOfAStarvedClient(t *testing.T, clients int) (slowest time.Duration) {
+	inIdleCluster(t, 0, func(t *testing.T, c *idleCluster) {
+		for range clients - 1 {
+			c.connect(1, quorumlock.Options{}, nil)
+		}
+		var o quorumlock.Options
+		probe.InstallSchedulingDelay(&o, func() time.Duration { return 250 * time.Millisecond })
+		client, way := c.connect(1, o, nil)
+		simtest.Elapse(3 * time.Second) // it measures its scheduling delay
+		way.SetFaults(simtest.Slow(600 * time.Millisecond))
+		for range 5 {
+			began := time.Now()
+			h, err := client.Acquire(t.Context(), "job")
+			require.NoError(t, err)
+			slowest = max(slowest, time.Since(began))
+			require.NoError(t, h.Release(t.Context()))
+		}
+	})
+	return slowest
+}
+
+func TestOnlyOneOfManyClientsRests(t *testing.T) {
+	require.Less(t, slowestCallOfAStarvedClient(t, 3), 2*time.Second)
+	ofMany := slowestCallOfAStarvedClient(t, protocol.CrowdSize)
+	require.Greater(t, ofMany, 3*time.Second)
+	require.Less(t, ofMany, 15*time.Second)
+}
