@@ -202,19 +202,25 @@ func statusWarnings(all []replicaStatus) (lines, details []string) {
 	return lines, details
 }
 
-// formatNextSteps returns each distinct next step once, with a replica that advises it unless all do.
-func formatNextSteps(all []replicaStatus) (text string) {
-	var steps []string
-	advisers := make(map[string][]string) // their URLs, by step
+// groupURLs returns the distinct values that the replicas report in one field, in order, and the URLs that report each.
+func groupURLs(all []replicaStatus, field func(replicaStatus) string) (values []string, urls map[string][]string) {
+	urls = make(map[string][]string)
 	for _, s := range all {
-		if s.Cluster == nil || s.NextStep == "" {
+		if s.Cluster == nil || field(s) == "" {
 			continue
 		}
-		if advisers[s.NextStep] == nil {
-			steps = append(steps, s.NextStep)
+		value := field(s)
+		if urls[value] == nil {
+			values = append(values, value)
 		}
-		advisers[s.NextStep] = append(advisers[s.NextStep], s.URL)
+		urls[value] = append(urls[value], s.URL)
 	}
+	return values, urls
+}
+
+// formatNextSteps returns each distinct next step once, with a replica that advises it unless all do.
+func formatNextSteps(all []replicaStatus) (text string) {
+	steps, advisers := groupURLs(all, func(s replicaStatus) string { return s.NextStep })
 	for _, step := range steps {
 		where := ""
 		if len(steps) > 1 || len(advisers[step]) < len(all) { // a step may speak of "this replica"

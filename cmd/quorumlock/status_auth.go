@@ -9,17 +9,7 @@ import (
 // formatPeerAuthentication returns one line for each way in which the queried processes authenticate their peers. A line
 // names its URLs unless it applies to all. Remote clients and earlier releases report nothing.
 func formatPeerAuthentication(all []replicaStatus) (text string) {
-	var modes []string
-	urls := make(map[string][]string) // by mode
-	for _, s := range all {
-		if s.Cluster == nil || s.PeerAuthentication == "" {
-			continue
-		}
-		if urls[s.PeerAuthentication] == nil {
-			modes = append(modes, s.PeerAuthentication)
-		}
-		urls[s.PeerAuthentication] = append(urls[s.PeerAuthentication], s.URL)
-	}
+	modes, urls := groupURLs(all, func(s replicaStatus) string { return s.PeerAuthentication })
 	for _, mode := range modes {
 		line := "peer authentication: " + mode
 		if mode == "none" || mode == "optional" {

@@ -3,8 +3,6 @@ package node
 import (
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
@@ -45,20 +43,5 @@ func (n *Node) findAuthError(s *locktype.Status) (name string, err error) {
 	if in, ok := n.role.(*Instance); ok {
 		return in.discovery.FindAuthError()
 	}
-	for _, id := range slices.Sorted(maps.Keys(s.Unreachable)) {
-		if err := s.Unreachable[id]; peer.IsAuthError(err) {
-			return fmt.Sprint("replica ", id), err
-		}
-	}
-	return "", nil
-}
-
-// mismatchWarning names a replica whose Secrets or TLS do not match those of this one, or returns "".
-func mismatchWarning(unreachable map[uint64]error) string {
-	for _, id := range slices.Sorted(maps.Keys(unreachable)) {
-		if m := peer.MismatchOf(unreachable[id]); m != 0 {
-			return health.DescribeMismatch(m, fmt.Sprint("replica ", id))
-		}
-	}
-	return ""
+	return firstUnreachable(s.Unreachable, peer.IsAuthError)
 }

@@ -30,7 +30,7 @@ func (e *DialError) FailedAt() time.Time { return e.at }
 func (t *Transport) Dial(ctx context.Context, replica uint64, addr string) (*Conn, error) {
 	c, err := t.dial(ctx, replica, addr)
 	if err != nil {
-		if isAuthFailure(err) && t.failures.shouldLog(err.Error()) {
+		if isIdentityError(err) && t.failures.shouldLog(err.Error()) {
 			t.cfg.Logger.Warn("cannot connect", "replica", replica, "err", err)
 		}
 		return nil, err

@@ -152,11 +152,12 @@ func IsRejected(err error) bool {
 	return errors.As(err, new(*Rejection)) || errors.Is(err, errTLSAuth) || errors.Is(err, errBadProtocol)
 }
 
-// isAuthFailure reports whether err means that one side failed to prove its identity. Either its certificate was not
+// isIdentityError reports whether err means that one side failed to prove its identity. Either its certificate was not
 // accepted, or its hello shows a data directory that was wiped, or that is or may be an old copy.
-func isAuthFailure(err error) bool {
-	var r *Rejection
-	return errors.Is(err, errTLSAuth) || errors.As(err, &r) && (r.Code == CodeBadCertificate || r.Code == CodeWrongOrStaleDisk || r.Code == CodeUnverifiableDisk)
+func isIdentityError(err error) bool {
+	r, isRejection := errors.AsType[*Rejection](err)
+	isWrongDisk := isRejection && (r.Code == CodeWrongOrStaleDisk || r.Code == CodeUnverifiableDisk)
+	return IsAuthError(err) || isWrongDisk
 }
 
 // isClusterMismatch reports whether err rejects a replica for its cluster, bootstrap configuration or protocol version.

@@ -324,7 +324,7 @@ func (t *Transport) ShouldLog(message string) bool { return t.failures.shouldLog
 // level.
 func (t *Transport) logFailedHandshake(remote net.Addr, err error) {
 	host := hostOf(remote.String()) // each attempt uses a different port
-	if (isAuthFailure(err) || isClusterMismatch(err)) && t.failures.shouldLog(host+err.Error()) {
+	if (isIdentityError(err) || isClusterMismatch(err)) && t.failures.shouldLog(host+err.Error()) {
 		t.cfg.Logger.Warn("inbound handshake failed", "remote", remote.String(), "err", err)
 		return
 	}
