@@ -221,8 +221,9 @@ func (b *bench) instanceLatency(ctx context.Context, d deployment, t tier) error
 // instanceGoals returns the goals for the throughput with Discover. The strict tier should beat Peers, whose grants wait for an fsync.
 func instanceGoals(tier string, callers int) (toPeers, toRedis *goal) {
 	isStrict := tier == strictTier.name
+	const oneInEachProcess = replicas
 	switch {
-	case isStrict && (callers == replicas || callers == fewInstanceCallers):
+	case isStrict && (callers == oneInEachProcess || callers == fewInstanceCallers):
 		return least(1.5), nil
 	case isStrict && callers == goalCallers:
 		return least(0.9), least(1.2)
