@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
@@ -108,5 +109,28 @@ func TestLockOutlivesTwoFrozenReplicasAfterAStall(t *testing.T) {
 		c.freeze(first%5 + 1)
 		simtest.Elapse(quorumlock.DefaultSessionTTL)
 		require.NoError(t, h.Err())
+	})
+}
+
+func TestClientsLeaveASlowReplicaFewAtATime(t *testing.T) {
+	inIdleCluster(t, 0, func(t *testing.T, c *idleCluster) {
+		clients := make([]*quorumlock.Node, 100)
+		for i := range clients {
+			clients[i], _ = c.connect(1, quorumlock.Options{}, nil)
+		}
+		countMoved := func() (moved int) {
+			for _, client := range clients {
+				if client.Status().Link != 1 {
+					moved++
+				}
+			}
+			return moved
+		}
+		probe.Parts(c.links.Node(1)).Server.SetSlow(true)
+		simtest.Elapse(1500 * time.Millisecond)
+		require.Positive(t, countMoved())
+		require.LessOrEqual(t, countMoved(), 64)
+		simtest.Elapse(5 * time.Second)
+		require.Equal(t, len(clients), countMoved())
 	})
 }
