@@ -3,6 +3,7 @@ package discovery
 import (
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
@@ -38,14 +39,29 @@ func median(offsets []time.Duration) (offset time.Duration, isAgreed bool) {
 	return offset, agreeing > 1 && 2*agreeing > len(offsets)
 }
 
-// A clockComparison has readings of other clocks. It stays true when this process's wall clock is set, unlike an offset.
+// A clockComparison has readings of other clocks. Unlike an offset, it stays true when this process's wall clock is set.
 type clockComparison struct {
-	env      *proc.Env
-	readings []reading
+	env *proc.Env
+
+	mu       sync.Mutex // a leaf lock
+	readings []peerClock
+}
+
+// update replaces the reading of a clock, if that clock is part of the comparison.
+func (c *clockComparison) update(latest peerClock) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i, r := range c.readings {
+		if r.address == latest.address {
+			c.readings[i] = latest
+		}
+	}
 }
 
 // medianAt applies median to this process's clock and the readings. now is the lease clock.
-func (c clockComparison) medianAt(wall time.Time, now time.Duration) (offset time.Duration, isAgreed bool) {
+func (c *clockComparison) medianAt(wall time.Time, now time.Duration) (offset time.Duration, isAgreed bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	offsets := []time.Duration{0}
 	for _, r := range c.readings {
 		offsets = append(offsets, r.offset(wall, now))
@@ -54,18 +70,19 @@ func (c clockComparison) medianAt(wall time.Time, now time.Duration) (offset tim
 }
 
 // offsetAt returns what must be added to wall, which was just read, to get the median clock.
-func (c clockComparison) offsetAt(wall time.Time) time.Duration {
+func (c *clockComparison) offsetAt(wall time.Time) time.Duration {
 	offset, _ := c.medianAt(wall, c.env.LeaseClock())
 	return offset
 }
 
 // clocks is what an instance knows about the time. Instance.mu guards it.
 type clocks struct {
-	env      *proc.Env                   // has this process's clocks
-	nameOf   func(address string) string // for the warnings
-	agreed   reading                     // of the time on which most clocks agree
-	outlier  string                      // describes another instance's wrong clock, if this one has compared them
-	compared chan struct{}               // closed once this instance has led or heard from a leader
+	env        *proc.Env                   // has this process's clocks
+	nameOf     func(address string) string // for the warnings
+	agreed     reading                     // of the time on which most clocks agree
+	outlier    string                      // describes another instance's wrong clock, if this one has compared them
+	compared   chan struct{}               // closed once this instance has led or heard from a leader
+	ofFounding *clockComparison            // yields the first token of the last cluster that this instance has proposed; may be nil
 }
 
 func (c *clocks) set(agreed reading, outlier string) {
@@ -84,14 +101,11 @@ type peerClock struct {
 
 // compare compares this instance's clock with the other clocks. It records the agreed time, unless there are fewer than
 // quorum clocks.
-func (c *clocks) compare(others []peerClock, quorum int) clockComparison {
-	comparison := clockComparison{env: c.env}
-	for _, other := range others {
-		comparison.readings = append(comparison.readings, other.reading)
-	}
+func (c *clocks) compare(others []peerClock, quorum int) *clockComparison {
+	comparison := &clockComparison{env: c.env, readings: slices.Clone(others)}
 	numClocks := 1 + len(others)
 	if c.agreed.unixMilli != 0 && numClocks%2 == 0 { // it breaks a tie
-		comparison.readings = append(comparison.readings, c.agreed)
+		comparison.readings = append(comparison.readings, peerClock{reading: c.agreed})
 	}
 	if numClocks < quorum {
 		return comparison
@@ -156,7 +170,7 @@ func (c *clocks) describe(address string, lead time.Duration, isAgreed bool) str
 }
 
 // compareClocksLocked calls clocks.compare with the clocks at the given addresses that were read lately.
-func (in *Instance) compareClocksLocked(addresses []string, quorum int) clockComparison {
+func (in *Instance) compareClocksLocked(addresses []string, quorum int) *clockComparison {
 	now := in.LeaseClock()
 	var others []peerClock
 	for _, address := range addresses {
@@ -187,7 +201,11 @@ func (in *Instance) leadClocksLocked() {
 // readClockLocked takes in the clocks in r, which answers a request that was sent at askedAt on the lease clock.
 func (in *Instance) readClockLocked(r *report.Report, askedAt time.Duration) {
 	now := in.LeaseClock()
-	in.contactLocked(r.Address).clock = reading{r.Clock, askedAt, now}
+	latest := reading{r.Clock, askedAt, now}
+	in.contactLocked(r.Address).clock = latest
+	if in.clocks.ofFounding != nil && latest.unixMilli != 0 { // the other clocks may be set during the grace period too
+		in.clocks.ofFounding.update(peerClock{r.Address, latest})
+	}
 	if r.Address == in.state.Leader() && r.Follows(in.state.Cluster()) {
 		in.clocks.set(reading{r.AgreedTime, askedAt, now}, "")
 	}

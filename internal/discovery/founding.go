@@ -27,6 +27,7 @@ func (in *Instance) maybeFoundLocked() {
 		return
 	}
 	comparison := in.compareClocksLocked(in.state.List.Addresses, 1 /* quorum */)
+	in.clocks.ofFounding = comparison
 	wall := in.Clock.Now()
 	start := wall.Add(comparison.offsetAt(wall))
 	if in.Discovery.NeedsGrace() {
@@ -44,7 +45,7 @@ func (in *Instance) maybeFoundLocked() {
 
 // found proposes c to the other instances, and starts its first replica if all accept. ctx ends if this instance gives
 // c up.
-func (in *Instance) found(ctx context.Context, c *report.Cluster, others []*report.Report, comparison clockComparison) {
+func (in *Instance) found(ctx context.Context, c *report.Cluster, others []*report.Report, comparison *clockComparison) {
 	proposing, cancel := in.Clock.WithTimeout(ctx, in.times.Stuck)
 	defer cancel()
 	carryovers := make([]*backup.Carryover, 1+len(others))

@@ -2,6 +2,7 @@ package discovery_test
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -84,16 +85,43 @@ func TestFoundersClockIsSetDuringTheGracePeriod(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				d := testcluster.New(t, testcluster.Discover(0))
-				began := time.Now()
 				founder, clock := addWithClock(d, c.before)
 				d.Add(c.instances - 1)
-				time.Sleep(6 * time.Second)
-				require.Contains(t, founder.Status().Health.Summary, "grants no locks")
-				clock.SetWall(c.after)
-				token := int64(founder.Hold("name").Token())
-				require.Greater(t, token, began.UnixMicro())
-				require.LessOrEqual(t, token, time.Now().Add(100*time.Millisecond).UnixMicro())
+				requireRightFirstToken(t, founder, func() { clock.SetWall(c.after) })
 			})
 		})
 	}
+}
+
+// Instances on one machine share its clock, which may be wrong just after a boot.
+func TestAllClocksAreSetDuringTheGracePeriod(t *testing.T) {
+	for _, instances := range []int{2, 3} {
+		for _, lead := range []time.Duration{-time.Hour, time.Hour} {
+			t.Run(fmt.Sprint(instances, " instances, ", lead), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					d := testcluster.New(t, testcluster.Discover(0))
+					clocks := make([]*simlog.Clock, instances)
+					for i := range clocks {
+						_, clocks[i] = addWithClock(d, lead)
+					}
+					requireRightFirstToken(t, d.Running()[0], func() {
+						for _, clock := range clocks {
+							clock.SetWall(0)
+						}
+					})
+				})
+			})
+		}
+	}
+}
+
+// requireRightFirstToken calls setClocks during a new cluster's grace period, and compares the first token with the true time.
+func requireRightFirstToken(t *testing.T, founder *testcluster.Node, setClocks func()) {
+	began := time.Now()
+	time.Sleep(6 * time.Second)
+	require.Contains(t, founder.Status().Health.Summary, "grants no locks")
+	setClocks()
+	token := int64(founder.Hold("name").Token())
+	require.Greater(t, token, began.UnixMicro())
+	require.LessOrEqual(t, token, time.Now().Add(100*time.Millisecond).UnixMicro())
 }
