@@ -20,21 +20,23 @@ const (
 type overloadDetector struct {
 	memory       time.Duration // how long a report counts, since the load comes in waves
 	countClients func() int
-	overloadedAt map[uint64]time.Duration // by peer, the uptime of its last recent report of overloadDelay
+	overloadedAt map[uint64]time.Duration // by replica, the uptime at which it was last overloaded, if that is recent
 }
 
-// observe adds the peers' current reports, and reports whether the cluster is overloaded.
-func (o *overloadDetector) observe(peers map[uint64]raft.DelayReport, now time.Duration) bool {
+// thisReplica is the key of this replica in overloadedAt. No replica has this ID.
+const thisReplica = 0
+
+// observe adds this replica's scheduling delay and the peers' current reports, and reports whether the cluster is overloaded.
+func (o *overloadDetector) observe(own time.Duration, peers map[uint64]raft.DelayReport, now time.Duration) bool {
+	if own >= proc.StarvationThreshold { // this lower delay is enough for a handover
+		o.overloadedAt[thisReplica] = now
+	}
 	for id, r := range peers {
 		if r.Scheduling >= overloadDelay {
 			o.overloadedAt[id] = now
 		}
 	}
 	maps.DeleteFunc(o.overloadedAt, func(_ uint64, at time.Duration) bool { return now-at > o.memory })
-	if len(o.overloadedAt) == 0 {
-		return false
-	}
-	// This replica counts as overloaded, since the result matters only while it is slow.
-	overloaded, replicas := len(o.overloadedAt)+1, len(peers)+1
+	overloaded, replicas := len(o.overloadedAt), len(peers)+1
 	return 2*overloaded > replicas && o.countClients() >= manyClients
 }

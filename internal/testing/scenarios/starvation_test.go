@@ -156,15 +156,25 @@ func TestNothingMovesIfAllAreStarved(t *testing.T) {
 	})
 }
 
+func connectClients(t *testing.T, x *starvedSim, count int) (closeAll func()) {
+	l := simtest.NewLinks(x.nodes)
+	var clients []*quorumlock.Node
+	for range count {
+		client, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{}, l.Dial)
+		require.NoError(t, err)
+		clients = append(clients, client)
+	}
+	return func() {
+		for _, client := range clients {
+			require.NoError(t, client.Close())
+		}
+		l.Serving.Wait()
+	}
+}
+
 func TestNothingMovesIfClientsOverloadMostReplicas(t *testing.T) {
 	inStarvedSim(t, func(t *testing.T, x *starvedSim) {
-		l := simtest.NewLinks(x.nodes)
-		defer l.Serving.Wait()
-		for range 32 {
-			client, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{}, l.Dial)
-			require.NoError(t, err)
-			defer client.Close()
-		}
+		defer connectClients(t, x, 32)()
 		x.holdInAllSlots()
 		before := x.owners()
 		for range 3 { // the load comes in waves
@@ -366,5 +376,22 @@ func TestStarvedReplicaPassesRenewalsOnSooner(t *testing.T) {
 		x.starve(busyDelay, 2)
 		simtest.Elapse(quorumlock.DefaultSessionTTL)
 		require.Greater(t, simtest.LeastRemaining(holds, 2*quorumlock.DefaultSessionTTL), quiet+6*busyDelay)
+	})
+}
+
+func TestStarvedMinorityKeepsNoLeaderWithASlowDisk(t *testing.T) {
+	inStarvedSim(t, func(t *testing.T, x *starvedSim) {
+		defer connectClients(t, x, 32)()
+		x.starve(busyDelay, 4, 5)
+		simtest.Elapse(5 * time.Second)
+		var handovers uint64
+		for range 100 {
+			x.Synced(1, 300*time.Millisecond)
+			for id := uint64(2); id <= 5; id++ {
+				x.Synced(id, time.Millisecond)
+			}
+			handovers += x.termsIn(100 * time.Millisecond)
+		}
+		require.EqualValues(t, 1, handovers)
 	})
 }
