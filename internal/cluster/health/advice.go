@@ -25,7 +25,7 @@ const (
 	TurnAuthAdvice = "Give all processes the same setting, or undo the update. " +
 		"To turn authentication on or off, set Options.AllowPlaintext in one rolling update, and remove it in the next. " +
 		"If the program calls app.FromEnv, that option is QUORUMLOCK_ALLOW_PLAINTEXT"
-	DirAdvice = "Give the instance a writable Dir or temporary directory with free space. It retries by itself"
+	DirAdvice = "Give the instance a writable Dir or TMPDIR with free space. It retries by itself"
 )
 
 const (

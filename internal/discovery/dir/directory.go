@@ -59,7 +59,7 @@ func Open(path string) (*Directory, error) {
 func (d *Directory) isTemporary() bool { return d.parent != "" }
 
 func (d *Directory) tempError(err error) error {
-	return fmt.Errorf("%w: %w: set Options.Dir to a writable directory, or make %s writable", errs.ErrDirectory, err, d.parent)
+	return fmt.Errorf("%w: %w: make %s writable, or set TMPDIR or Options.Dir to a writable directory", errs.ErrDirectory, err, d.parent)
 }
 
 // create creates the directory if it is missing, and locks it.

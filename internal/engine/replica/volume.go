@@ -67,7 +67,7 @@ func (r *Replica) updateSpaceWarning(neededRoom int64) {
 	}
 	const megabyte = 1e6
 	risk := fmt.Sprintf("only %.1f MB of free space, and this replica stops if that runs out", float64(v.free)/megabyte)
-	advice := fmt.Sprintf("enlarge the volume or free space on it, by %.0f MB or more, or put Options.Dir on a larger volume",
+	advice := fmt.Sprintf("enlarge the volume or free space on it, by %.0f MB or more, or put Options.Dir (without it, TMPDIR) on a larger volume",
 		math.Ceil(float64(2*neededRoom-v.room)/megabyte))
 	v.warning.Store(new(fmt.Sprintf("the data directory %s has %s: %s", v.dir, risk, advice)))
 	if !warned {
