@@ -2,7 +2,6 @@ package peer
 
 import (
 	"cmp"
-	"fmt"
 	"os"
 	"path/filepath"
 )
@@ -17,7 +16,7 @@ func ReplaceFile(path string, data []byte) error {
 	}
 	defer func() { _ = os.Remove(tmp.Name()) }() // no-op after a successful rename
 	if err := writeAndClose(tmp, data); err != nil {
-		return fmt.Errorf("write %s: %w", tmp.Name(), err)
+		return err // it names the file
 	}
 	if err := os.Rename(tmp.Name(), path); err != nil {
 		return err
