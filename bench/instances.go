@@ -42,7 +42,7 @@ type deployment struct {
 }
 
 func (b *bench) instances(ctx context.Context) {
-	const limit = 5 * time.Minute
+	const limit = 8 * time.Minute
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("not done within %s", limit))
 	defer cancel()
 	var all []deployment
@@ -82,6 +82,12 @@ func (b *bench) instances(ctx context.Context) {
 				inTurns(func(d deployment) error { return b.instancePairs(ctx, d, t, callers) })
 			}
 			inTurns(func(d deployment) error { return b.instanceLatency(ctx, d, t) })
+		}
+	}
+	// The goals for few callers of the strict tier leave less margin than a noisy machine takes.
+	for range b.plan.extraInstanceRounds {
+		for _, callers := range []int{replicas, fewInstanceCallers} {
+			inTurns(func(d deployment) error { return b.instancePairs(ctx, d, strictTier, callers) })
 		}
 	}
 	for _, d := range all {

@@ -60,7 +60,8 @@ type plan struct {
 	watched      string // how many pairs are applied while some watch
 	once         string // how often the benchmarks of snapshots are run
 
-	instanceCallers []int // in five processes together
+	instanceCallers     []int // in five processes together
+	extraInstanceRounds int   // of the strict tier with few callers
 }
 
 // wantLocks is the number of locks that the goals speak of.
@@ -68,7 +69,7 @@ const wantLocks = 2_000_000
 
 func fullPlan() plan {
 	return plan{
-		limit: 40 * time.Minute, rounds: 3, kindRounds: 2, kindCallers: 512, callers: []int{1, 64, 512, 2000, 8000},
+		limit: 60 * time.Minute, rounds: 3, kindRounds: 2, kindCallers: 512, callers: []int{1, 64, 512, 2000, 8000},
 		turn: 2 * time.Second, lone: 1500 * time.Millisecond, floor: 500 * time.Millisecond, sustained: sustainable, overload: 4 * time.Second,
 		costLives: 5, costRounds: 3, costCallers: goalCallers, costTurn: 400 * time.Millisecond,
 		locks: []int{100_000, wantLocks}, share: 100_000, fast: wantFast, leave: 2 * time.Second, idle: 5 * time.Second, groups: []int{1, 2, 4}, idleGroups: []int{16, 64}, away: 20 * time.Second, back: 5 * time.Second, deaths: 20,
@@ -80,7 +81,7 @@ func fullPlan() plan {
 		busy:    fullBusyPlan(),
 		healing: fullHealingPlan(),
 		applies: "1s", watched: "1000000x", once: "2x", listed: []int{20_000, 200_000, wantLocks},
-		instanceCallers: []int{replicas, fewInstanceCallers, goalCallers},
+		instanceCallers: []int{replicas, fewInstanceCallers, goalCallers}, extraInstanceRounds: 8,
 	}
 }
 
