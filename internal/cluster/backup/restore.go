@@ -35,7 +35,7 @@ const (
 // Sessions and held locks are not restored.
 type Restoration struct {
 	// ClockOffset returns the correction of a time that was just read from this process's wall clock. It is a function,
-	// because the clock may be set during the grace period. It must take no lock, and may be nil.
+	// because the clock may be set during the grace period. It may take only a leaf lock, and may be nil.
 	ClockOffset func(wall time.Time) time.Duration
 
 	info              locktype.BackupInfo
