@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -281,12 +282,15 @@ func TestTimeoutOfAFirstFastAcquireNamesTheLock(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		client := simtest.WatchClient(t, l, nil, 1)
 		defer client.Close()
+		synctest.Wait() // it learns the feature level
 		client.Way.SetPaused(true)
 		defer client.Way.SetPaused(false)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second/2)
-		defer cancel()
-		_, err := client.Acquire(ctx, "fast/job")
-		require.ErrorIs(t, err, context.DeadlineExceeded)
-		require.Regexp(t, `^acquire "fast/job": slot \d`, err.Error())
+		// The first call is sent with the open of its slot. The second call waits for its turn to open a slot.
+		for slot, cause := range []string{"quorumlock: no answer yet", "slot 1 of the fast tier"} {
+			name := simtest.NameInSlot(slot, 0)
+			err := lockWithin(client.Node, name, 10*time.Millisecond)
+			require.ErrorIs(t, err, context.DeadlineExceeded)
+			require.Regexp(t, "^acquire "+strconv.Quote(name)+": "+cause, err.Error())
+		}
 	})
 }
