@@ -93,7 +93,7 @@ func TestProposalBatcher(t *testing.T) {
 }
 
 // TestProposalBatcherWaitsForMoreProposals: after a round of several proposals the next one begins with as many, or
-// after half the time of the last one, maxUnpacedBatchDelay at most. After a round of one, nobody waits.
+// after the time of the last one, maxUnpacedBatchDelay at most. After a round of one, nobody waits.
 func TestProposalBatcherWaitsForMoreProposals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const long = 400 * time.Microsecond
@@ -116,7 +116,7 @@ func TestProposalBatcherWaitsForMoreProposals(t *testing.T) {
 		sleep(long)
 		r.onCommitted([]uint64{3, 4})
 		r.ask(5)
-		sleep(long/2 - 1)
+		sleep(long - 1)
 		require.Equal(t, []uint64{3, 4}, r.last())
 		sleep(1)
 		require.Equal(t, []uint64{5}, r.last(), "the other one stays away")
@@ -133,7 +133,7 @@ func TestProposalBatcherWaitsForMoreProposals(t *testing.T) {
 		sleep(long)
 		r.onCommitted([]uint64{8})
 		r.ask(9)
-		sleep(long/2 - 1)
+		sleep(long - 1)
 		require.Equal(t, []uint64{8}, r.last(), "the other one is waited for once more")
 		sleep(1)
 		require.Equal(t, []uint64{9}, r.last())
