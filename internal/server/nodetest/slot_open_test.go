@@ -41,6 +41,7 @@ func newRawOpener(t *testing.T, l *simtest.Links, replica uint64) rawOpener {
 
 // send sends frames on a new stream. It marks all as deferrable, which must not get a batch past a relay's checks.
 func (o rawOpener) send(frames ...[]byte) *mux.Stream {
+	synctest.Wait() // a write in progress would take the first frame alone, and the refusal could overtake the rest
 	s, err := o.conn.Open(false)
 	require.NoError(o.t, err)
 	for _, frame := range frames {
