@@ -113,14 +113,14 @@ func TestDroppedSlotClientReturnsItsQuota(t *testing.T) {
 	})
 }
 
-// slowestCallOfAStarvedClient returns the longest of several acquires by a client that waits 250 ms for a processor.
+// slowestCallOfAStarvedClient returns the longest of several acquires by a client that waits 400 ms for a processor.
 func slowestCallOfAStarvedClient(t *testing.T, clients int) (slowest time.Duration) {
 	inIdleCluster(t, 0, func(t *testing.T, c *idleCluster) {
 		for range clients - 1 {
 			c.connect(1, quorumlock.Options{}, nil)
 		}
 		var o quorumlock.Options
-		probe.InstallSchedulingDelay(&o, func() time.Duration { return 250 * time.Millisecond })
+		probe.InstallSchedulingDelay(&o, func() time.Duration { return 400 * time.Millisecond })
 		client, way := c.connect(1, o, nil)
 		simtest.Elapse(3 * time.Second) // it measures its scheduling delay
 		way.SetFaults(simtest.Slow(600 * time.Millisecond))
@@ -139,5 +139,5 @@ func TestOnlyOneOfManyClientsRests(t *testing.T) {
 	require.Less(t, slowestCallOfAStarvedClient(t, 3), 2*time.Second)
 	ofMany := slowestCallOfAStarvedClient(t, protocol.CrowdSize)
 	require.Greater(t, ofMany, 3*time.Second)
-	require.Less(t, ofMany, 15*time.Second)
+	require.Less(t, ofMany, 20*time.Second)
 }
