@@ -21,8 +21,9 @@ func (n *Node) ProbeRollout(isReady bool) string {
 // CheckCredentials says why the probe of a rolling update should fail although the node is ready, or returns nil. s is
 // the node's status.
 //
-// With AllowPlaintext, two processes with different secrets can both lock through the remaining plaintext processes. The
-// update must not remove those. Once the check has passed, it always passes, so that the later process stops the update.
+// With AllowPlaintext, two new processes with different secrets can both lock, because each still reaches the old plaintext
+// processes. The cluster would split if the update removed the old processes, so the second new process must stop the update.
+// The first new process should stay ready, so a check that has passed once always passes.
 func (n *Node) CheckCredentials(s *locktype.Status) error {
 	if s.PeerAuthentication != peer.ModeOptional || n.credentialsChecked.Load() {
 		return nil

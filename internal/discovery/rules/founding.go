@@ -101,7 +101,9 @@ func unlistedWithOtherCredentials(s *state.State) (found string) {
 	}
 	for address, p := range s.Peers {
 		hasLeft := s.List.WasNamed(address) && !s.List.Has(address)
-		if hasLeft && peer.MismatchOf(p.Err) != 0 && (found == "" || address < found) {
+		hasOtherCredentials := peer.MismatchOf(p.Err) != 0
+		isLowest := found == "" || address < found
+		if hasLeft && hasOtherCredentials && isLowest {
 			found = address
 		}
 	}

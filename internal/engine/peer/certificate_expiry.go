@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// limitOfPaths returns the certificate whose expiry ends the last of the valid paths from a leaf to a root. A path ends
-// with the first of its certificates. Roots that lie on no path do not count.
+// limitOfPaths returns the certificate after whose expiry a leaf is no longer trusted. Each path leads from the leaf to a
+// root, and is valid until one of its certificates expires. The leaf is trusted while any path is valid.
 func limitOfPaths(paths [][]*x509.Certificate) *x509.Certificate {
 	var limits []*x509.Certificate
 	for _, path := range paths {
