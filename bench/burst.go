@@ -17,7 +17,7 @@ const calmShare = 0.05
 // burstEvents name the figures of each event.
 var burstEvents = []struct{ name, event string }{
 	{"cold", coldStart},
-	{"connect", crowdJoins},
+	{"connect", moreConnect},
 	{"death", leaderDies},
 }
 
@@ -38,9 +38,6 @@ func (b *bench) burstClients(ctx context.Context, c *cluster, event string) erro
 		return err
 	}
 	n := b.plan.clients
-	if event == crowdJoins { // as in the job surge, whose crowd has the plan's number of clients
-		n = max(n/4/b.plan.crowds, 1) * b.plan.crowds
-	}
 	clients, err := b.gather(ctx, c, clientsName, "clients-burst-", n)
 	if err != nil {
 		return err
@@ -64,8 +61,7 @@ func (b *bench) burstClients(ctx context.Context, c *cluster, event string) erro
 	t := trial{amount: amount{b.plan.burstRate, fastShare}, event: event, length: b.plan.death, tail: b.recoveryTail(s, calm)}
 	t.tail.GiveUp = true // the load has not gone while its calls are waiting
 	switch event {
-	case crowdJoins:
-		t.rate /= 2 // the connections are the rest of the burst
+	case moreConnect:
 		return b.connectAmid(ctx, s, t)
 	case leaderDies:
 		return b.killAmid(ctx, s, t)

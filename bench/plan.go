@@ -77,7 +77,7 @@ func fullPlan() plan {
 		rate: wantOperations, rates: []float64{500, 2000, 4500, 9000, 13_500, wantOperations, 24_000, 32_000},
 		offer: 5 * time.Second, mixOffer: 2 * time.Second, recovery: 7 * time.Second, death: 12 * time.Second, hold: 10 * time.Second,
 		coldRate: 4500, surgeClients: 300, surgeRates: []float64{9000, 13_500, 18_000, 24_000, 32_000, 42_000, 56_000, 75_000}, zoneRate: 2700, zoneRounds: 5,
-		burstRate: 9000, burstCrowds: 60,
+		burstRate: wantOperations, burstCrowds: 60,
 		busy:    fullBusyPlan(),
 		healing: fullHealingPlan(),
 		applies: "1s", watched: "1000000x", once: "2x", listed: []int{20_000, 200_000, wantLocks},
