@@ -104,7 +104,7 @@ func (in *Instance) knownRows() (rows []report.Row) {
 		r := in.reportFromLocked(address)
 		l := in.names.at(address)
 		row := report.Row{Label: l, Address: address, Client: clients[l.Key], Answers: r != nil}
-		if r == nil || r.Resuming || r.Hosts(c, m.ID) { // otherwise it has restarted without its replica
+		if r == nil || !hasLostReplica(r, c, m.ID) {
 			row.Replica = m.ID
 			row.Voting = m.Voting
 		}
@@ -117,4 +117,11 @@ func (in *Instance) knownRows() (rows []report.Row) {
 		rows = append(rows, row)
 	}
 	return rows
+}
+
+// hasLostReplica reports whether r shows that the instance at a member's address has restarted without its replica.
+func hasLostReplica(r *report.Report, c *report.Cluster, member uint64) bool {
+	// Followers rarely exchange reports, so the latest report of a new member can be from before its invitation.
+	predatesMember := r.Follows(c) && !r.Cluster.HasMember(member)
+	return !predatesMember && !r.Resuming && !r.Hosts(c, member)
 }

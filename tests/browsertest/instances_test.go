@@ -48,6 +48,7 @@ func TestInstances(t *testing.T) {
 	c.Stop(leader, restarted)
 	testenv.Eventually(t, "the quorum is lost", func() bool { return survivor.Status().Health.Level == quorumlock.HealthNoMajority })
 	b.inspect("outage", "sessions", "cluster")
+	b.await(".members tr:has(.badge.bad) ~ tr .badge.bad") // it may take longer to miss the second voter
 	require.Equal(t, 2, eval[int](b, `document.querySelectorAll(".members .badge.bad").length`))
 	b.run(chromedp.Click("#health-details summary"))
 	shownAt := eval[string](b, `document.querySelector(".asof time").dateTime`)
