@@ -223,7 +223,7 @@ func (s *shard) proposalFrame(proposal []byte) *queuedFrame {
 
 // handleForwardedProposal proposes an entry that a follower forwarded. If this replica is no longer the leader,
 // dragonboat forwards the entry again or drops it.
-func (r *Replica) handleForwardedProposal(shard uint64, proposal []byte) {
+func (r *Replica) handleForwardedProposal(from, shard uint64, proposal []byte) {
 	s := r.shard(shard)
-	s.batcher.add(s.newEntry(append(append(make([]byte, 0, encodingHeaderLen+len(proposal)), plainEncoding), proposal...)))
+	s.batcher.add(from, s.newEntry(append(append(make([]byte, 0, encodingHeaderLen+len(proposal)), plainEncoding), proposal...)))
 }

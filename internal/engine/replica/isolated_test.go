@@ -35,7 +35,7 @@ func newTransportEnd(t *testing.T, id uint64) *transportEnd {
 	require.NoError(t, err)
 	e := &transportEnd{addr: l.Addr().String(), messages: make(chan raftpb.MessageBatch, 10), chunks: make(chan raftpb.Chunk, 10), proposals: make(chan string, 10)}
 	e.raftTransport = &raftTransport{self: id, shardCount: 2, filters: idleFilters(), registry: &registry{store: store, membersOption: make(map[uint64]string), addressIndex: make(map[uint64]int)},
-		logger: slog.New(slog.DiscardHandler), onProposal: func(_ uint64, tagged []byte) { e.proposals <- string(tagged) }}
+		logger: slog.New(slog.DiscardHandler), onProposal: func(_, _ uint64, tagged []byte) { e.proposals <- string(tagged) }}
 	e.peers = peer.New(peer.Config{
 		Self:  peer.Identity{Cluster: "test", Replica: id, DiskID: peer.DiskID{byte(id)}, Address: e.addr, Epoch: 1, Groups: 2},
 		Store: store, Listener: l, Receive: e.receive, OnRejected: func(*peer.Rejection) {}, Logger: slog.New(slog.DiscardHandler),

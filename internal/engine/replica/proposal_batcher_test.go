@@ -33,9 +33,16 @@ func newRounds() *rounds {
 	return r
 }
 
+// ask adds proposals, each from another replica.
 func (r *rounds) ask(tags ...uint64) {
 	for _, n := range tags {
-		r.add(raftpb.Entry{Cmd: binary.BigEndian.AppendUint64([]byte{plainEncoding}, n)})
+		r.askFrom(n, n)
+	}
+}
+
+func (r *rounds) askFrom(replica uint64, tags ...uint64) {
+	for _, n := range tags {
+		r.add(replica, raftpb.Entry{Cmd: binary.BigEndian.AppendUint64([]byte{plainEncoding}, n)})
 	}
 }
 
@@ -149,6 +156,36 @@ func TestProposalBatcherWaitsForMoreProposals(t *testing.T) {
 		sleep(time.Microsecond)
 		require.Equal(t, []uint64{11}, r.last(), "after a round that was slow")
 	})
+}
+
+// Replica 1 has two proposals in one round, and only one in the next.
+func TestRoundStartsOnceItsProposersHaveReturned(t *testing.T) {
+	for _, isPaced := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRounds()
+			r.isPaced = func([]byte) bool { return isPaced }
+			commit := func() {
+				time.Sleep(400 * time.Microsecond)
+				r.onCommitted(r.last())
+			}
+			r.askFrom(1, 10, 11, 12)
+			r.askFrom(2, 20)
+			commit()
+			r.askFrom(1, 13)
+			require.Equal(t, []uint64{11, 12, 20, 13}, r.last())
+
+			r.askFrom(2, 21)
+			commit()
+			r.askFrom(1, 14)
+			require.NotContains(t, r.last(), uint64(14), "a proposal from before the commit is no return")
+			r.askFrom(2, 22)
+			if isPaced {
+				require.NotContains(t, r.last(), uint64(22), "paced proposers get the time for a second proposal")
+				return
+			}
+			require.Equal(t, []uint64{21, 14, 22}, r.last())
+		})
+	}
 }
 
 // TestReplicaGathers: proposals of all replicas at once are all in the log, however often the

@@ -80,7 +80,7 @@ func (s *shard) Propose(ctx context.Context, entry []byte) error {
 	if leader != r.id {
 		return s.forward(ctx, leader, cmd[encodingHeaderLen:], applied)
 	}
-	s.batcher.add(s.newEntry(cmd))
+	s.batcher.add(r.id, s.newEntry(cmd))
 	return r.awaitApplied(ctx, applied, nil /* sendFailed */, func() error { return raft.ErrOutcomeUnknown } /* timeoutErr */)
 }
 
