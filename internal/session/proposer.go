@@ -106,9 +106,10 @@ func (p *proposer) queuedCalls() int { return len(p.calls) - p.withdrawnCalls }
 // queuedAcquires returns the number of lock requests that wait for a batch.
 func (p *proposer) queuedAcquires() int { return len(p.acquires) - p.withdrawnAcquires }
 
-func (p *proposer) empty() bool {
-	return len(p.urgent) == 0 && p.queuedCalls() == 0 && p.queuedAcquires() == 0
-}
+// queued returns the number of all commands that wait for a batch.
+func (p *proposer) queued() int { return len(p.urgent) + p.queuedCalls() + p.queuedAcquires() }
+
+func (p *proposer) empty() bool { return p.queued() == 0 }
 
 // next builds the next batch, or returns nil if nothing is queued. Urgent commands come first, then calls, then
 // acquires, so a session's open precedes its acquires.
