@@ -61,6 +61,9 @@ type director struct {
 	settledHosts []uint64 // the instances that voted when the fault began
 	mayFound     bool     // the present fault ends a majority of the voters
 
+	startedAt             map[uint64]int64 // the start of each worker's latest process
+	bootstrapDelayedUntil int64            // until then an unlisted instance may delay a bootstrap: see unlist
+
 	mu    sync.Mutex // guards what follows
 	seen  map[uint64]sight
 	idle  map[uint64]bool
@@ -182,6 +185,7 @@ func (d *director) start(id uint64) error {
 		life = p.Life + 1
 	}
 	d.lives++
+	d.startedAt[id] = d.now()
 	cfg := workerConfig{ID: id, Life: life, Members: d.members, Web: d.web,
 		Store: filepath.Join(d.dir, "store"), Seed: d.seed, Begin: d.begin, Verbose: d.verbose, Rate: d.rates[id], Groups: d.groups,
 		ElectionTimeout: electionTimeout}

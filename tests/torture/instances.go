@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/testing/ports"
 )
 
@@ -80,9 +81,13 @@ func (d *director) enlist(ids ...uint64) error {
 	return d.publish()
 }
 
-// unlist takes instances that have ended off the list.
+// unlist takes instances that have ended off the list. A cached answer can lack a young instance that still runs. So no
+// bootstrap needs to proceed without an unlisted instance until timing.MaxAnswerAge after that instance's start.
 func (d *director) unlist(ids ...uint64) error {
 	for _, id := range ids {
+		if startedAt, ok := d.startedAt[id]; ok {
+			d.bootstrapDelayedUntil = max(d.bootstrapDelayedUntil, startedAt+int64(timing.MaxAnswerAge))
+		}
 		d.list.Current = slices.DeleteFunc(d.list.Current, func(a string) bool { return a == d.members[id] })
 		delete(d.members, id)
 	}

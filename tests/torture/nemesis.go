@@ -142,10 +142,14 @@ func (d *director) harm(ctx context.Context, f fault) error {
 		return err
 	}
 	mended := d.now()
-	if d.until(ctx, recoverLimit, func() bool { return d.granted(mended) == d.size() }) {
+	limit := recoverLimit
+	if d.mayFound {
+		limit += time.Duration(max(d.bootstrapDelayedUntil-mended, 0))
+	}
+	if d.until(ctx, limit, func() bool { return d.granted(mended) == d.size() }) {
 		r.recovered = append(r.recovered, time.Duration(d.now()-mended))
 	} else if ctx.Err() == nil {
-		d.history.wrong("%s (%s): only %d workers were granted a lock within %v of its end", f.name, what, d.granted(mended), recoverLimit)
+		d.history.wrong("%s (%s): only %d workers were granted a lock within %v of its end", f.name, what, d.granted(mended), limit)
 	}
 	return nil
 }

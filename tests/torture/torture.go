@@ -145,7 +145,7 @@ func torture(ctx context.Context, o options, faults []fault, dir string, stdout,
 	d := &director{options: o, dir: dir, out: stdout, rng: rand.New(rand.NewPCG(o.seed, 0)), begin: machineTime(),
 		faults: faults, results: make(map[string]*result), history: newHistory(), crew: make(map[uint64]*crew.Process),
 		rates: make(map[uint64]float64), seen: make(map[uint64]sight), idle: make(map[uint64]bool), words: make(map[uint64]string), news: make(chan struct{}, 1),
-		standings: make(map[uint64]standing), places: make(map[uint64]uint64)}
+		standings: make(map[uint64]standing), places: make(map[uint64]uint64), startedAt: make(map[uint64]int64)}
 	err := d.run(ctx)
 	if d.store != nil {
 		d.table(stdout)
