@@ -20,6 +20,7 @@ type bench struct {
 	systems  []string // to be measured, in the order of their turns
 	jobs     []string // to be run; empty for all
 	profiles string   // directory for processor profiles; empty for none
+	baseline string   // the benchmark of an earlier release, for the job instances; empty for none
 	built    built
 	progress io.Writer
 
@@ -147,15 +148,19 @@ func (b *bench) launch(ctx context.Context, system, name string, o order) (*chil
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	self, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
-	c, err := startChild(self, filepath.Join(b.dir, name+".log"))
+	program, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
 	o.Do, o.System, o.Dir = "start", system, dir
+	if system == baselineName {
+		program = b.baseline
+		o.System = discoverName
+	}
+	c, err := startChild(program, filepath.Join(b.dir, name+".log"))
+	if err != nil {
+		return nil, err
+	}
 	r, err := c.ask(ctx, o)
 	if err != nil {
 		c.end()
@@ -163,7 +168,7 @@ func (b *bench) launch(ctx context.Context, system, name string, o order) (*chil
 	}
 	aboutMu.Lock()
 	defer aboutMu.Unlock()
-	b.about[o.System] = r.Text
+	b.about[system] = r.Text
 	return c, nil
 }
 

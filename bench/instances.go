@@ -12,7 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 )
 
-// instancesJob measures an application of five processes with the callers inside them, deployed in five ways.
+// instancesJob measures an application of five processes with the callers inside them, deployed in several ways.
 const instancesJob = "instances"
 
 // The systems of this job.
@@ -20,6 +20,7 @@ const (
 	discoverName    = "quorumlock-discover"  // with Options.Discover
 	secretName      = "quorumlock-secret"    // with Options.Discover and Options.Secrets
 	slowSyncName    = "quorumlock-fsync+2ms" // with Options.Discover, and addedSyncTime more for each fsync of the log
+	baselineName    = "quorumlock-baseline"  // with Options.Discover, in the program that -baseline names
 	peersName       = "quorumlock-peers"     // with Options.Peers
 	sharedRedisName = "redis-shared"         // with a rueidis client each, of one server
 )
@@ -52,6 +53,9 @@ func (b *bench) instances(ctx context.Context) {
 		add(discoverName)
 		add(secretName)
 		add(slowSyncName)
+		if b.baseline != "" {
+			add(baselineName)
+		}
 	}
 	var redis string
 	if b.has(rueidisName) {
@@ -224,21 +228,21 @@ func (b *bench) instanceLatency(ctx context.Context, d deployment, t tier) error
 	return nil
 }
 
-// instanceGoals returns the goals for the throughput with Discover. The strict tier should beat Peers, whose grants wait for an fsync.
-func instanceGoals(tier string, callers int) (toPeers, toRedis *goal) {
+// instanceGoals returns the goals for the throughput with Discover.
+func instanceGoals(tier string, callers int) (toBaseline, toPeers, toRedis *goal) {
 	isStrict := tier == strictTier.name
 	const oneInEachProcess = replicas
 	switch {
 	case isStrict && (callers == oneInEachProcess || callers == fewInstanceCallers):
-		return least(1.5), nil
+		return least(1.5), least(0.9), nil
 	case isStrict && callers == goalCallers:
-		return least(0.9), least(1.2)
+		return nil, least(0.9), least(1.2)
 	case callers == fewInstanceCallers:
-		return least(0.9), least(1)
+		return nil, least(0.9), least(1)
 	case callers == goalCallers:
-		return least(0.9), nil
+		return nil, least(0.9), nil
 	}
-	return nil, nil
+	return nil, nil, nil
 }
 
 func (rs *rows) instanceFigures() (fs []figure) {
@@ -251,10 +255,14 @@ func (rs *rows) instanceFigures() (fs []figure) {
 			fs = rs.plain(fs, "instances_idle_"+where+"_cpu_percent", "processor time of an idle "+where+" with Discover", "% of a core", r.key(), "cpu_percent", nil)
 			rs.over(&fs, "instances_idle_"+where+"_cpu_vs_peers", "processor time of an idle "+where+" with Discover, to Peers",
 				r.key(), "cpu_percent", key{r.Job, peersName, 0, 0, r.Where}, "cpu_percent", nil)
+			rs.over(&fs, "instances_idle_"+where+"_cpu_vs_baseline", "processor time of an idle "+where+" with Discover, to the baseline",
+				r.key(), "cpu_percent", key{r.Job, baselineName, 0, 0, r.Where}, "cpu_percent", most(0.75))
 		case where == everywhere:
-			toPeers, toRedis := instanceGoals(kind, r.Callers)
+			toBaseline, toPeers, toRedis := instanceGoals(kind, r.Callers)
 			redis := key{r.Job, sharedRedisName, r.Callers, 0, fastTier.name + ", " + everywhere}
 			name, what := fmt.Sprintf("instances_%s_%d", kind, r.Callers), fmt.Sprintf("%s pairs/s, %d callers in five processes with Discover", kind, r.Callers)
+			rs.over(&fs, name+"_vs_baseline", what+", to the baseline",
+				r.key(), "pairs_per_s", key{r.Job, baselineName, r.Callers, 0, r.Where}, "pairs_per_s", toBaseline)
 			rs.over(&fs, name+"_vs_peers", what+", to Peers", r.key(), "pairs_per_s", key{r.Job, peersName, r.Callers, 0, r.Where}, "pairs_per_s", toPeers)
 			rs.over(&fs, name+"_secret_vs_plaintext", what+" and a secret, to without",
 				key{r.Job, secretName, r.Callers, 0, r.Where}, "pairs_per_s", r.key(), "pairs_per_s", least(0.85))

@@ -263,7 +263,10 @@ func holdSmoke(t *testing.T) {
 func instancesSmoke(t *testing.T) {
 	b := tiny(t, []string{quorumlockName}, instancesJob)
 	b.plan.instanceCallers, b.plan.idle, b.plan.turn, b.plan.lone = []int{3}, 50*time.Millisecond, 50*time.Millisecond, 50*time.Millisecond
-	want := []string{"strict_3_vs_peers", "fast_3_vs_peers", "strict_3_slow_fsync_vs_usual", "strict_leader_p50_ms", "fast_follower_p99_ms"}
+	var err error
+	b.baseline, err = os.Executable()
+	require.NoError(t, err)
+	want := []string{"strict_3_vs_baseline", "strict_3_vs_peers", "fast_3_vs_peers", "strict_3_slow_fsync_vs_usual", "strict_leader_p50_ms", "fast_follower_p99_ms"}
 	if _, err := exec.LookPath("redis-server"); err == nil {
 		b.systems, want = append(b.systems, rueidisName), append(want, "strict_3_vs_redis", "fast_3_vs_redis")
 	}
