@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/testing/ports"
 )
 
@@ -24,6 +23,8 @@ const (
 	// minInstances lets a full set of voters run, so that two of them can fail.
 	minInstances = replicas
 	maxInstances = 200
+	// maxAnswerAge is for how long the manual lets Discover cache its list.
+	maxAnswerAge = 30 * time.Second
 )
 
 // size is how many workers run between two faults.
@@ -81,12 +82,12 @@ func (d *director) enlist(ids ...uint64) error {
 	return d.publish()
 }
 
-// unlist takes instances that have ended off the list. A cached answer can lack a young instance that still runs. So no
-// bootstrap needs to proceed without an unlisted instance until timing.MaxAnswerAge after that instance's start.
+// unlist takes instances that have ended off the list. A cached answer can also lack a young instance that runs. So a
+// bootstrap may wait for an unlisted instance until maxAnswerAge after that instance's start.
 func (d *director) unlist(ids ...uint64) error {
 	for _, id := range ids {
 		if startedAt, ok := d.startedAt[id]; ok {
-			d.bootstrapDelayedUntil = max(d.bootstrapDelayedUntil, startedAt+int64(timing.MaxAnswerAge))
+			d.bootstrapDelayedUntil = max(d.bootstrapDelayedUntil, startedAt+int64(maxAnswerAge))
 		}
 		d.list.Current = slices.DeleteFunc(d.list.Current, func(a string) bool { return a == d.members[id] })
 		delete(d.members, id)
