@@ -26,21 +26,22 @@ import (
 type auditor struct {
 	w *world
 
-	mu         sync.Mutex // taken before the world's
-	index      int
-	broken     bool
-	fsm        *lockfsm.FSM
-	witness    *lockfsmtest.Checker
-	holds      map[string]map[lockfsmtest.ClaimKey]*LogHold // by name
-	shown      map[string][]shownAt                         // what Describe may show of each name, and from when on
-	sums       map[int]uint64                               // of snapshots, by index
-	hash       maphash.Seed
-	latest     []byte // snapshot that a replica made
-	at         int    // its index
-	slots      [len(slotNames)]slotState
-	leads      map[uint64]moment
-	renewals   map[sessions.ID]renewalAt // by process
-	slotOwners map[sessions.ID]bool      // the processes that have ever owned a slot
+	mu          sync.Mutex // taken before the world's
+	index       int
+	broken      bool
+	fsm         *lockfsm.FSM
+	witness     *lockfsmtest.Checker
+	holds       map[string]map[lockfsmtest.ClaimKey]*LogHold // by name
+	shown       map[string][]shownAt                         // what Describe may show of each name, and from when on
+	sums        map[int]uint64                               // of snapshots, by index
+	hash        maphash.Seed
+	latest      []byte // snapshot that a replica made
+	at          int    // its index
+	slots       [len(slotNames)]slotState
+	slotChanges [len(slotNames)]*Fault // the latest of each slot
+	leads       map[uint64]moment
+	renewals    map[sessions.ID]renewalAt // by process
+	slotOwners  map[sessions.ID]bool      // the processes that have ever owned a slot
 
 	// What the real engine must keep, and the simulated log does by construction.
 	entries map[uint64]uint64 // hashes, by the engine's index
@@ -195,6 +196,17 @@ func (a *auditor) noteSlot(slot int) {
 		f.Kind, f.From, f.To, f.Life = slotLost, w.now()-w.atMost(5*w.Election), w.now()+5*w.Election, was.life
 	}
 	w.note(func() { w.history.Faults = append(w.history.Faults, f) })
+	a.slotChanges[slot] = f
+}
+
+// prolongSlotDelays accounts for a new leader, which starts each lock delay again.
+func (a *auditor) prolongSlotDelays() {
+	w := a.w
+	for slot, state := range a.slots {
+		if state.delayed {
+			w.note(func() { a.slotChanges[slot].To = w.now() + 5*w.Election })
+		}
+	}
 }
 
 var slotNames = [...]string{"fast tier/0", "fast tier/1", "fast tier/2", "fast tier/3", "fast tier/4", "fast tier/5", "fast tier/6", "fast tier/7"}
@@ -270,6 +282,7 @@ func (a *auditor) led(replica uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.leads[replica] = a.w.now()
+	a.prolongSlotDelays()
 	a.w.finish(a.w.begin(newLeader, "", fmt.Sprint(kindReplica, replica)), 0)
 }
 
