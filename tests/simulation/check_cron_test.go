@@ -33,7 +33,8 @@ func (k *checker) cronLimitsHold() {
 					earlier++
 				}
 			}
-			if earlier >= j.MaxAttempts || b.Late.Truncate(time.Millisecond) > j.Deadline {
+			isLate := b.Late.Truncate(time.Millisecond) > j.Deadline+k.agreedTimeDriftAt(b.From)
+			if earlier >= j.MaxAttempts || isLate {
 				k.report("%s: %+v, after %d attempts", j.Name, *b, earlier)
 			}
 		}

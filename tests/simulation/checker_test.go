@@ -353,6 +353,14 @@ var badHistories = []struct {
 		j.MaxAttempts, j.Attempts[0].Late = 1, time.Second
 		return func() { j.Deadline = time.Second }
 	}},
+	{"cron limits hold", "later than a slow lease clock explains", func(s sketch) func() {
+		j := s.cronJob(20, 40, 60)
+		s.Plan.Features = append(s.Plan.Features, clockRates)
+		s.Polls = []*Poll{{From: at(1), To: at(40)}}
+		j.MaxAttempts = 1
+		j.Attempts[2].Late = time.Second
+		return func() { s.Polls[0].To = at(20) }
+	}},
 	{"cron skips are not called unknown", "by a process that ran the job", func(s sketch) func() {
 		j := s.cronJob(20, 60)
 		j.Reports = []CronReport{{Life: string(kindClient), At: at(60), First: at(40), Last: at(40), IsSkip: true, IsUnknown: true}}

@@ -3,6 +3,7 @@ package simulation
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
@@ -222,4 +223,21 @@ func (k *checker) answerAteLease(c *Claim) bool {
 // has not heard of its place goes on when a fault ends its session in the slot, and queues anew.
 func (k *checker) askedAgain(c *Claim, waiter Seen) bool {
 	return c.fast() && c.Session != "" && c.Session != waiter.Session && k.disturbed(c, c.Asked-c.TTL, c.Granted)
+}
+
+// agreedTimeDriftAt returns by how much an instance can misjudge the time with a correct wall clock. Without a leader, it
+// advances the agreed time by its lease clock. It prefers the agreed time once the two differ by more than the tolerance.
+func (k *checker) agreedTimeDriftAt(when moment) time.Duration {
+	const tolerance = 2 * time.Second
+	var lastHealthy moment
+	for _, p := range k.Polls {
+		if p.Problem == "" && p.From <= when {
+			lastHealthy = min(p.To, when)
+		}
+	}
+	outage := when - lastHealthy + detectionTime*k.Plan.Election
+	if drift := k.Plan.atMost(outage) - outage; drift > tolerance {
+		return drift
+	}
+	return 0
 }
