@@ -199,7 +199,7 @@ func (a *auditor) noteSlot(slot int) {
 	a.slotChanges[slot] = f
 }
 
-// prolongSlotDelays accounts for a new leader, which starts each lock delay again.
+// prolongSlotDelays accounts for a new leader. If that replica has restarted during a lock delay, it counts the whole delay again.
 func (a *auditor) prolongSlotDelays() {
 	w := a.w
 	for slot, state := range a.slots {
