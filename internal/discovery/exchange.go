@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
@@ -121,6 +122,9 @@ func (in *Instance) reportLocked() *report.Report {
 
 	// The rest is for operators.
 	r.Waiting = in.waiting
+	if in.state.HostErr != nil {
+		r.HostErr = peer.Printable(in.state.HostErr.Error())
+	}
 	in.names.learn(r, in.state.Cluster(), in.state.Address())
 	lacksLeader := r.Cluster != nil && !in.state.HasLeader(now)
 	if in.state.IsLeader() || lacksLeader {

@@ -54,6 +54,9 @@ type Report struct {
 	Label  Label            `json:"label,omitzero"`
 	Labels map[uint64]Label `json:"labels,omitempty"` // of the members; set by the leader, and by all while there is none
 
+	// HostErr tells operators why its last replica has failed, until another has caught up. Releases up to afb84e41 omit it.
+	HostErr string `json:"host_error,omitempty"`
+
 	// These times are in Unix milliseconds.
 	Clock      int64 `json:"clock,omitempty"`       // its wall clock
 	AgreedTime int64 `json:"agreed_time,omitempty"` // the time on which most clocks agree, if they do
