@@ -153,7 +153,8 @@ type GroupStatus = locktype.GroupStatus
 //
 // Level is the overall result, Summary explains it, and Since is when health dropped to that level. Voters counts all
 // voters, and Reachable counts the voters that respond. Spare is how many more voters can fail without losing the
-// quorum. Replicas describes each voter. [locktype.Health] has the declaration.
+// quorum. Replicas describes each voter. WantedVoters exceeds Voters while the cluster has fewer voters than its
+// instances allow, for example because the disk of one has failed. [locktype.Health] has the declaration.
 type Health = locktype.Health
 
 // A HealthLevel summarizes cluster health, from ok to failed. Its string is used as a metric label.
@@ -163,7 +164,7 @@ type HealthLevel = locktype.HealthLevel
 const (
 	HealthOK         HealthLevel = locktype.HealthOK         // "ok": all voters are reachable
 	HealthStarting   HealthLevel = locktype.HealthStarting   // "starting": this replica cannot lock yet
-	HealthDegraded   HealthLevel = locktype.HealthDegraded   // "degraded": voters are missing, and the cluster tolerates another failure
+	HealthDegraded   HealthLevel = locktype.HealthDegraded   // "degraded": voters are missing, and the cluster tolerates another failure; or it has too few voters
 	HealthCritical   HealthLevel = locktype.HealthCritical   // "critical": voters are missing, and one more failure loses quorum
 	HealthNoMajority HealthLevel = locktype.HealthNoMajority // "no majority": there is no quorum, so no lock can be granted
 	HealthFailed     HealthLevel = locktype.HealthFailed     // "failed": this node has stopped: see Status.Err

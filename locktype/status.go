@@ -101,6 +101,10 @@ type Health struct {
 	Reachable int             // number of reachable voters
 	Spare     int             // number of further voters that can fail without losing the quorum
 	Replicas  []ReplicaHealth // the voters, sorted by ID; empty on a client
+
+	// WantedVoters is the number of voters that the cluster should have. It exceeds Voters only with Options.Discover, while
+	// listed instances have failed or have long been without a vote. Level is then not HealthOK.
+	WantedVoters int
 }
 
 // String returns the level and the reason.
@@ -113,7 +117,7 @@ type HealthLevel string
 const (
 	HealthOK         HealthLevel = "ok"          // all voters are reachable
 	HealthStarting   HealthLevel = "starting"    // this replica cannot serve locks yet or, with Options.Peers, is not a voter yet
-	HealthDegraded   HealthLevel = "degraded"    // voters are missing, and the cluster tolerates another failure
+	HealthDegraded   HealthLevel = "degraded"    // voters are missing, and the cluster tolerates another failure; or it has fewer than Health.WantedVoters
 	HealthCritical   HealthLevel = "critical"    // voters are missing, and one more failure loses quorum
 	HealthNoMajority HealthLevel = "no majority" // there is no quorum, so no lock can be acquired
 	HealthFailed     HealthLevel = "failed"      // this node has stopped: see Status.Err

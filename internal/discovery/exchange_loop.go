@@ -12,6 +12,7 @@ func (in *Instance) exchangeLoop() {
 	var waiting, resuming, listProblem waitLog
 	rival := waitLog{level: slog.LevelWarn}
 	clock := waitLog{level: slog.LevelWarn}
+	shortfall := waitLog{level: slog.LevelWarn}
 	var alone aloneLog
 	for interval := in.times.Round; in.sleepAtLeast(in.times.MinPause, interval, in.wake); {
 		in.mu.Lock()
@@ -23,6 +24,7 @@ func (in *Instance) exchangeLoop() {
 		in.forgetContactsLocked()
 		in.leadClocksLocked()
 		in.maybeFoundLocked()
+		in.updateVoteWaitsLocked()
 		interval = in.exchangeIntervalLocked()
 		reason := in.waitReasonLocked()
 		outage := ""
@@ -32,6 +34,7 @@ func (in *Instance) exchangeLoop() {
 		listWarning := in.listWarningLocked()
 		rivalWarning := in.rivalWarningLocked()
 		clockWarning := in.clocks.warning(in.state.Address())
+		shortfallWarning := in.shortfallWarningLocked()
 		resumeObstacle := rules.ResumeObstacle(in.state, in.now())
 		if in.logsOutage { // "nothing can be locked" gives the same reason
 			reason = ""
@@ -44,6 +47,7 @@ func (in *Instance) exchangeLoop() {
 		listProblem.update(in, "the discovery list is unusable", listWarning)
 		rival.update(in, "the discovery list leads to another cluster", rivalWarning)
 		clock.update(in, "the clocks of the instances differ", clockWarning)
+		shortfall.update(in, "the cluster has too few voters", shortfallWarning)
 	}
 }
 

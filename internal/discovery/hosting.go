@@ -178,6 +178,7 @@ func (in *Instance) watch(h *hosted, r Replica) error {
 			status, _ := r.Status()
 			led = report.Summarize(status)
 			led.SlotToken = r.LowestSlotToken() // after Status, so that an owner that it misses begins above the counters
+			in.addPlacement(led)
 			summaryAt = in.Uptime()
 		}
 		in.updateState(h, view, led)

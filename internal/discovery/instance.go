@@ -89,6 +89,7 @@ type Instance struct {
 	carryover   backup.Carryover // kept until a cluster runs
 	rollout     rollout
 	clocks      clocks
+	voteWaits   voteWaits
 }
 
 // New checks the directory and, if the address is known, listens. The caller must then call Start or Close.

@@ -130,6 +130,7 @@ func (in *Instance) observationLocked() *health.Instance {
 		Hosting:     in.hosted != nil,
 		HostErr:     in.state.HostErr,
 		Alone:       in.listsOnlyItselfLocked(),
+		Shortfall:   in.shortfallLocked(),
 	}
 	switch {
 	case in.state.Pause.Isolated:

@@ -137,7 +137,7 @@ func (n *Node) Status() locktype.Status {
 func (n *Node) Diagnose() (locktype.Status, health.Report) {
 	s, report := n.roleStatus()
 	s.Ready = n.manager.IsReady() && report.CanLock()
-	if report.Cause == health.VotersMissing || report.Level == locktype.HealthNoMajority {
+	if report.LacksVoters() || report.Level == locktype.HealthNoMajority {
 		s.Warnings = slices.Insert(s.Warnings, 0, s.Health.String())
 	}
 	s.SchedulingDelay = n.manager.Scheduling.Delays().Median()

@@ -52,6 +52,8 @@ const (
 	Mismatch   // the options of the instances differ
 	NoFounder  // this instance has Join
 	CannotHost // its replica has failed
+
+	TooFewVoters // all voters respond, but the listed instances allow more
 )
 
 // A Report is the health of a process, with its cause.
@@ -73,6 +75,7 @@ func Assess(o Observation) (r Report) {
 	default:
 		r = assessClient(&o)
 	}
+	r.WantedVoters = max(r.WantedVoters, r.Voters)
 	if r.deployment, r.err = o.Deployment, o.Err; o.Err != nil {
 		r.set(locktype.HealthFailed, Stopped, o.Err.Error())
 		r.Spare = 0
@@ -104,7 +107,10 @@ func (r *Report) set(level locktype.HealthLevel, cause Cause, summary string) {
 }
 
 // CanLock reports whether the level allows locks to be granted.
-func (r Report) CanLock() bool { return r.Cause == None || r.Cause == VotersMissing }
+func (r Report) CanLock() bool { return r.Cause == None || r.LacksVoters() }
+
+// LacksVoters reports whether the cluster has a quorum, but survives fewer failures than it should.
+func (r Report) LacksVoters() bool { return r.Cause == VotersMissing || r.Cause == TooFewVoters }
 
 // AfterQuorumCheck returns the report, corrected by the result of a read. That can fail before the process notices a loss.
 func (r Report) AfterQuorumCheck(err error) Report {

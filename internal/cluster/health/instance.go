@@ -37,6 +37,8 @@ type Instance struct {
 
 	Own      *Report          // of the voter that it hosts
 	Reported *locktype.Health // by the last leader
+
+	Shortfall *Shortfall // as the last leader has reported it, or nil
 }
 
 // An Obstacle is a cause with its description. The zero value is none.
@@ -101,6 +103,7 @@ func (in *Instance) assess(o *Observation) Report {
 		}
 		r.Spare, r.Since = 0, o.Now.Add(-in.Silence)
 	}
+	r.addShortfall(in.Shortfall)
 	return r
 }
 

@@ -211,8 +211,10 @@ func TestDeploymentsWithDifferentSecretsNeverJoin(t *testing.T) {
 			d.List.Change(func([]string) []string { return all })
 		}
 		time.Sleep(2 * time.Minute)
+		require.NoError(t, a.CheckHealthy())
+		// To b, the others look like its own instances with a wrong secret. Four instances allow three voters.
+		b.Nodes[0].AwaitSummary(quorumlock.HealthDegraded, "the cluster should have 3 voters, and has 1")
 		for _, d := range []*testcluster.Cluster{a, b} {
-			require.NoError(t, d.CheckHealthy())
 			require.Contains(t, d.Voters()[0].Warnings(), "has none of the secrets")
 		}
 		requireHeldInA()

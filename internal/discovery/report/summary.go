@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/locktype"
 )
@@ -20,6 +21,9 @@ type Summary struct {
 	// SlotToken is the lowest token from which a slot of the fast tier continues. It is zero if no slot has an owner.
 	// Releases up to 21f55865 omit it.
 	SlotToken fencing.Token `json:"slot_token,omitzero"`
+
+	// Releases up to afb84e41 omit what follows.
+	Shortfall *health.Shortfall `json:"shortfall,omitempty"` // nil if the cluster has enough voters
 }
 
 // HealthWithErrors returns a copy of the health, with its errors.

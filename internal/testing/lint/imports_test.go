@@ -60,7 +60,7 @@ var mayImport = map[string][]string{
 	"internal/server":            role("internal/server/tenant", "internal/session/quota", "internal/protocol", "internal/protocol/mux", "internal/cluster/local", "internal/engine/memlog", "internal/link"),
 	"internal/fast":              role("internal/lockservice", "internal/server/tenant", "internal/client", "internal/server", "internal/session", "internal/protocol", "internal/protocol/mux", "internal/cluster/local", "internal/cluster/members", "internal/engine/memlog", "internal/engine/raft", "internal/link"),
 	"internal/discovery/timing":  {"internal/engine/peer", "internal/pkg/proc"},
-	"internal/discovery/report":  role("internal/cluster/backup", "internal/engine/peer"),
+	"internal/discovery/report":  role("internal/cluster/backup", "internal/cluster/health", "internal/engine/peer"),
 	"internal/discovery/plan":    {"internal/cluster/members", "internal/discovery/report", "internal/discovery/timing", "internal/pkg/limits"},
 	"internal/discovery/dir":     {"internal/discovery/report", "internal/discovery/timing", "internal/engine/datadir", "internal/pkg/errs"},
 	"internal/discovery/list":    {"internal/cluster/health", "internal/discovery/report", "internal/discovery/timing", "internal/engine/peer", "internal/pkg/hostport"},

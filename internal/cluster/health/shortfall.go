@@ -1,0 +1,43 @@
+package health
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// A Shortfall says that a cluster has fewer voters than its listed instances allow. The leader sends it to the other
+// instances, so its keys must not change. It is immutable.
+type Shortfall struct {
+	Wanted int       `json:"wanted"` // the number of voters that the instances allow
+	Since  time.Time `json:"since"`
+	Reason string    `json:"reason"` // a Message that names the instances
+}
+
+// AppliesTo reports whether so many voters are too few. They may have changed since the leader's report. s may be nil.
+func (s *Shortfall) AppliesTo(voters int) bool { return s != nil && voters < s.Wanted }
+
+// Describe returns the reason, with the numbers of voters.
+func (s *Shortfall) Describe(voters int) string {
+	m := Parse(s.Reason)
+	return Message{
+		Problem: fmt.Sprintf("%s; the cluster should have %d voters, and has %d", peer.Printable(m.Problem), s.Wanted, voters),
+		Step:    peer.Printable(m.Step),
+		Details: peer.Printable(m.Details),
+	}.String()
+}
+
+// addShortfall lowers the level of a report that is otherwise ok. Any other level has a more urgent cause. s may be nil.
+func (r *Report) addShortfall(s *Shortfall) {
+	knowsVoters := r.Voters > 0
+	if !knowsVoters || !s.AppliesTo(r.Voters) {
+		return
+	}
+	r.WantedVoters = s.Wanted
+	if r.Level == locktype.HealthOK {
+		r.set(locktype.HealthDegraded, TooFewVoters, s.Describe(r.Voters))
+		r.Since = s.Since
+	}
+}

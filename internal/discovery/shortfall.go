@@ -1,0 +1,206 @@
+package discovery
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/discovery/plan"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
+)
+
+// This file finds out whether a cluster has fewer voters than its listed instances allow. The leader removes a voter that
+// has failed, so the remaining voters alone look healthy. No decision depends on this file.
+
+// voteAllowance is how long a listed instance may go without a vote in an ordinary update. A new instance may first have
+// to be proven, and an instance that has stopped stays in cached lists.
+const voteAllowance = timing.ProvenAge + timing.MaxAnswerAge
+
+// maxNamedInstances bounds the message about a large deployment.
+const maxNamedInstances = 4
+
+// votersFor returns the number of voters that so many healthy instances have.
+func votersFor(instances int) int {
+	largestOdd := (max(instances, 1) - 1) | 1
+	return min(largestOdd, plan.MaxReplicas)
+}
+
+// A voteWait is the time for which a listed instance has had no vote, while the cluster had too few voters.
+type voteWait struct {
+	since      time.Duration // an uptime
+	hasLeft    bool          // the instance has announced a shutdown in that time
+	hasFailure bool          // it has failed in that time, which is no part of an ordinary update
+}
+
+// voteWaits has the waits by address. Each address has its own, since a long update always has some instance that starts
+// or stops. Every instance keeps them, so that they outlast a change of the leader.
+type voteWaits map[string]voteWait
+
+// updateVoteWaitsLocked begins, continues and ends the waits.
+func (in *Instance) updateVoteWaitsLocked() {
+	before := in.voteWaits
+	in.voteWaits = nil
+	voters := slices.Collect(maps.Values(in.state.Cluster().Voters()))
+	mayLackVoters := len(voters) < votersFor(len(in.state.List.Addresses))
+	if !in.state.IsEstablished() || !mayLackVoters {
+		return
+	}
+	in.voteWaits = make(voteWaits)
+	for _, address := range in.state.List.Addresses {
+		r := in.lastReportLocked(address)
+		isTooOldToHost := r != nil && r.Level < in.state.Observed.Level() // it has a warning of its own
+		if slices.Contains(voters, address) || isTooOldToHost {
+			continue
+		}
+		w, wasWaiting := before[address]
+		beginsToLeave := r != nil && r.Leaving && !w.hasLeft
+		if !wasWaiting || beginsToLeave {
+			w.since = in.Uptime()
+			w.hasLeft = beginsToLeave
+		}
+		if r != nil && !r.Leaving {
+			isLostReplica := r.Replica != nil && in.exchangeErrorLocked(address) != nil
+			w.hasFailure = w.hasFailure || isLostReplica || r.HostErr != ""
+		}
+		in.voteWaits[address] = w
+	}
+}
+
+// lastReportLocked returns the latest report of the instance at address, however old that is, or nil.
+func (in *Instance) lastReportLocked(address string) *report.Report {
+	if c := in.contacts[address]; c != nil && address != in.state.Address() {
+		return c.Report
+	}
+	return in.reportFromLocked(address)
+}
+
+// addPlacement adds to a summary what only the leader knows of the instances, since only the leader hears from all.
+func (in *Instance) addPlacement(s *report.Summary) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.updateVoteWaitsLocked()
+	s.Shortfall = in.findShortfallLocked()
+}
+
+// findShortfallLocked returns nil unless the cluster has too few voters for a reason other than an ordinary update.
+func (in *Instance) findShortfallLocked() *health.Shortfall {
+	var broken, passedOver []string // both are overdue
+	ready := 0                      // instances that could take a vote now
+	for _, address := range slices.Sorted(maps.Keys(in.voteWaits)) {
+		w := in.voteWaits[address]
+		isOverdue := w.hasFailure || in.Uptime()-w.since >= voteAllowance
+		couldVote := in.couldVoteLocked(address)
+		switch {
+		case isOverdue && !couldVote:
+			broken = append(broken, address)
+		case isOverdue:
+			passedOver = append(passedOver, address)
+		case couldVote:
+			ready++
+		}
+	}
+
+	// The number of voters is odd, so one broken instance also costs a healthy instance its vote.
+	voters := len(in.state.Cluster().Voters())
+	named := broken
+	instances := voters + len(broken) + len(passedOver) + ready
+	if len(broken) == 0 {
+		named = passedOver
+		instances = voters + len(passedOver)
+	}
+	if len(named) == 0 || voters >= votersFor(instances) {
+		return nil
+	}
+
+	s := &health.Shortfall{Wanted: votersFor(instances), Since: in.Clock.Now(), Reason: in.describeNonVotersLocked(named).String()}
+	if last := in.state.Observed.Summary; last != nil && last.Shortfall != nil {
+		s.Since = last.Shortfall.Since
+	}
+	return s
+}
+
+// couldVoteLocked reports whether the instance at address hosts a replica that has caught up, and stays. A new leader
+// assumes so until it has called the instance.
+func (in *Instance) couldVoteLocked(address string) bool {
+	r := in.reportFromLocked(address)
+	if r == nil {
+		return in.exchangeErrorLocked(address) == nil
+	}
+	return r.Follows(in.state.Cluster()) && r.Running() && !r.Leaving
+}
+
+// describeNonVotersLocked says why the instances at the addresses have no vote. The step and the details are those of
+// the first problem.
+func (in *Instance) describeNonVotersLocked(addresses []string) health.Message {
+	var all []health.Message
+	var silent []string
+	for _, address := range addresses {
+		r := in.reportFromLocked(address)
+		if r == nil {
+			silent = append(silent, address)
+		} else if len(all) < maxNamedInstances {
+			all = append(all, in.describeNonVoterLocked(r))
+		}
+	}
+	if len(silent) > 0 {
+		m := in.describeSilenceLocked(silent)
+		m.Step = cmp.Or(m.Step, "Restart or replace each instance that has crashed or hangs. If it is running, check its network, CPU and disk")
+		all = append(all, m)
+	}
+	var problems []string
+	for _, m := range all {
+		problems = append(problems, m.Problem)
+	}
+	return health.Message{Problem: strings.Join(problems, "; "), Step: all[0].Step, Details: all[0].Details}
+}
+
+// describeNonVoterLocked says why the sender of r has no vote.
+func (in *Instance) describeNonVoterLocked(r *report.Report) health.Message {
+	const readLogs = "Read the logs of that instance and of the leader, and check the instance's network and disk. If this lasts, replace the instance"
+	name := in.nameOf(r.Address)
+	switch {
+	case r.HostErr != "":
+		return health.Message{
+			Problem: name + " cannot host a replica",
+			Step:    "Replace that instance, or give it a writable Dir or TMPDIR with free space",
+			Details: "its last replica has failed: " + peer.Printable(r.HostErr),
+		}
+	case r.Leaving:
+		return health.Message{Problem: name + " has not finished shutting down", Step: "Find out why that instance does not exit, or keeps restarting"}
+	case r.Groups != in.cfg.Engine.Groups:
+		return health.Message{
+			Problem: fmt.Sprintf("%s has %d groups, and the cluster has %d", name, r.Groups, in.cfg.Engine.Groups),
+			Step:    "Give all instances the same Options.Groups, or undo the update that has changed it",
+		}
+	case !r.Follows(in.state.Cluster()):
+		return health.Message{Problem: name + " has not joined this cluster", Step: "Look at the health of that instance, which says what it waits for"}
+	case r.Crashes > 0:
+		return health.Message{Problem: name + " has no vote after a crash", Step: "Find out from its log why that instance crashes"}
+	case !r.Running():
+		return health.Message{Problem: name + " has not caught up with the leader", Step: readLogs}
+	}
+	return health.Message{Problem: name + " has not been given a vote", Step: readLogs}
+}
+
+// shortfallLocked returns what the last leader has reported of too few voters, or nil.
+func (in *Instance) shortfallLocked() *health.Shortfall {
+	if led := in.state.Observed.Summary; led != nil {
+		return led.Shortfall
+	}
+	return nil
+}
+
+// shortfallWarningLocked returns the text with which the log reports too few voters, or "".
+func (in *Instance) shortfallWarningLocked() string {
+	voters := len(in.state.Cluster().Voters())
+	if s := in.shortfallLocked(); s.AppliesTo(voters) && in.hasLeaderLocked() {
+		return s.Describe(voters)
+	}
+	return ""
+}
