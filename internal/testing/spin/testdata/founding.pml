@@ -1,10 +1,11 @@
 /*
  * Founding among identical instances, from a list that is true but whose answers may be old.
  *
- * Instances are numbered in the order in which they are listed and start, and a set of them is a
- * mask. A restart is a new instance at the address of one that has ended. The time of an answer
- * is the number of instances that had started, and each judgement picks one anew, so answers go
- * back in time. An answer that names the dead only delays a founding, since they do not answer.
+ * Instances are numbered in the order in which they are listed, and a set of them is a mask. The
+ * process of the next instance may already run for any time before it is listed. A restart is a
+ * new instance at the address of one that has ended. The time of an answer is the number of
+ * instances that had been listed, and each judgement picks one anew, so answers go back in time.
+ * An answer that names the dead only delays a founding, since they do not answer.
  * A judgement reads all reports at once: if all accept, each report held at that moment.
  *
  * Partitions have no state: any message may fail to arrive, and whoever is unlisted is silent. So
@@ -49,6 +50,8 @@ bool reports_are_judged;    /* the clusters that others report count, and not on
 bool every_voter_counts;    /* each known voter answers or is gone, even if the rest is no quorum */
 bool answer_is_later;       /* an unlisted voter is gone only by an answer that is known to be later than it */
 bool age_is_of_voter;       /* the 30 s count from learning of the voter, not from a sighting of its address */
+bool age_is_from_listing;   /* or from an answer that named it, and not from the start of its process */
+bool member_is_listed;      /* the leader adds no instance that the list has yet to name */
 bool order_is_of_voter;     /* the answer that lacked an address which is listed now is one that the voter got */
 bool refusal_is_no_proof;   /* a refused connection does not show that the answer is later */
 bool needs_no_sighting;     /* a voter that no answer has named can be gone too */
@@ -61,7 +64,7 @@ bool founder_still_follows; /* a founder that has followed another cluster since
 bool never_runs_twice;      /* a directory that comes back does not serve, except with a proof: see resumption.pml */
 
 /* Assumptions. */
-bool list_keeps_voters; /* the list drops no running voter */
+bool list_keeps_voters; /* the list drops no running voter that it has named */
 bool lists_meet;        /* there are no two groups with a list each */
 bool answer_is_younger; /* an instance gets no answer that names its predecessor at the address */
 
@@ -69,7 +72,9 @@ bool answer_is_younger; /* an instance gets no answer that names its predecessor
 bool one_cluster; /* only the cluster that started last can commit, and none starts after a later one */
 bool can_found;   /* instances that all reach each other and have the present list may found */
 
-byte started, running;
+byte started;            /* the number of instances that have been listed */
+byte running;            /* includes a process that is not listed yet */
+byte early;              /* those whose age counts from before they were listed */
 byte ended[N] = NONE;    /* the time of its end */
 byte previous[N] = NONE; /* the instance that had its address before */
 byte reused, unseen;     /* the ended whose address is taken again, and those that no answer has named */
@@ -88,7 +93,7 @@ hidden byte c, d, i, listed, asked, gone, latest, members, allowed;
 #define FOUNDER(c)    VOTERS(c, 1)
 #define MAY_CHANGE    (changes < CHANGES && clusters + changes < EVENTS)
 #define MAY_FOUND     (clusters < CLUSTERS && clusters + changes < EVENTS)
-#define MAY_END(p)    (IN(p, running) && started - COUNT(running) < ENDS)
+#define MAY_END(p)    (p < started && IN(p, running) && started - COUNT(running & ~BIT(started)) < ENDS)
 #define LEFT_BY(p, t) (ended[p] <= (t))
 
 /* An answer before that of time t named the address of p, for its predecessor. */
@@ -165,6 +170,7 @@ inline judge(p, t) {
 			:: LEFT_BY(i, t) && !IN(i, unseen) -> gone = gone | BIT(i) /* what the rules establish; the other cases lack one */
 			:: i < t && IN(i, running) && !list_keeps_voters -> gone = gone | BIT(i)
 			:: i >= t && !answer_is_later -> gone = gone | BIT(i)
+			:: i == t && IN(i, early) -> gone = gone | BIT(i)
 			:: SEEN_BEFORE(i, t) && !age_is_of_voter -> gone = gone | BIT(i)
 			:: SEEN_BEFORE(i, t) && COUNT(listed) > 1 && (listed >> previous[i]) > 0 && !order_is_of_voter -> gone = gone | BIT(i)
 			:: !IN(i, running | reused) && !refusal_is_no_proof -> gone = gone | BIT(i)
@@ -176,6 +182,8 @@ inline judge(p, t) {
 		:: else
 		fi
 	};
+
+	gone = gone | (t == started -> BIT(t) : 0); /* no age protects a member that the present list has yet to name */
 
 	allowed = IN(p, listed) && (asked & ~running) == 0;
 	for (c : 0 .. clusters - 1) {
@@ -193,6 +201,9 @@ inline judge(p, t) {
 	}
 }
 
+inline run_unlisted(p) { running = running | BIT(p); early = (age_is_from_listing -> 0 : early | BIT(p)) }
+
+/* The list names p, whose process starts now at the latest. */
 inline start(p) { started++; running = running | BIT(p) }
 
 inline restart(p, q) {
@@ -262,7 +273,7 @@ inline adopt_late(p, x) {
 
 /* The leader p adds or removes q. Only the leader is sure to learn that the change is committed. */
 inline change(p, q) {
-	p != q && MAY_CHANGE && SERVES(p) && IN(q, running | CURRENT(newest)) ->
+	p != q && MAY_CHANGE && SERVES(p) && IN(q, running | CURRENT(newest)) && (q < started || !member_is_listed) ->
 	members = CURRENT(newest) ^ BIT(q);
 	if
 	:: IN(q, members) -> learn(q, newest, version[newest]); hosts[newest] = hosts[newest] | BIT(q)
@@ -275,6 +286,7 @@ inline change(p, q) {
 /* The search ends where no further cluster can start. */
 proctype instance(byte p) provided (MAY_FOUND || (awaited[0] & awaited[1] & awaited[2]) != NONE || !never_runs_twice) {
 end:	do
+	:: d_step { p == started && !IN(p, running) -> run_unlisted(p) }
 	:: d_step { p == started && started - COUNT(reused) < ADDRESSES -> start(p) }
 	EACH(restart, p)
 	:: d_step { MAY_END(p) -> finish(p) }
@@ -296,6 +308,7 @@ init {
 		RULE(all_answer); RULE(lists_agree); RULE(shared_is_later); RULE(answerer_is_listed);
 		RULE(reports_are_judged); RULE(every_voter_counts);
 		RULE(answer_is_later); RULE(age_is_of_voter); RULE(order_is_of_voter); RULE(refusal_is_no_proof); RULE(needs_no_sighting);
+		RULE(age_is_from_listing); RULE(member_is_listed);
 		RULE(all_accept); RULE(report_is_compared); RULE(accepting_stops);
 		RULE(earlier_is_reported); RULE(later_is_reported); RULE(founder_still_follows); RULE(never_runs_twice);
 		RULE(list_keeps_voters); RULE(lists_meet); RULE(answer_is_younger);

@@ -2,10 +2,11 @@
  * A restarted process reopens the replica in its directory, while others may found a cluster.
  *
  * An instance is named by its address, and a set of them is a mask. An address leaves the list
- * while no process runs there. An answer is the present list or the cached one, and each judgement
- * picks anew, so answers go back in time. An old answer that names just the running instances, as
- * after a restart in Kubernetes, is the present list. Foundings follow the rules of founding.pml,
- * and partitions have no state here either. Nobody gives up a cluster in its grace period.
+ * while no process runs there, and may return long after the next process has started. An answer
+ * is the present list or the cached one, and each judgement picks anew, so answers go back in
+ * time. An old answer that names just the running instances, as after a restart in Kubernetes, is
+ * the present list. Foundings follow the rules of founding.pml, and partitions have no state here
+ * either. Nobody gives up a cluster in its grace period.
  *
  * A later record has more witnesses and ages later, so it is written as the replica stops. It is
  * younger than the grace period until a cluster that started after it grants. Any time may pass
@@ -38,6 +39,7 @@
 #define DROP(p, set) set = set & ~BIT(p)
 #define COUNT(set)   (IN(0, set) + IN(1, set) + IN(2, set) + IN(3, set))
 #define COMMITS(c)   (2 * COUNT(hosts[c] & voters[c]) > COUNT(voters[c]))
+#define LISTED       (running & ~late)
 #define STEP(body)   :: d_step { body; tidy() }
 #define EACH(step, p) STEP(step(p, 0)) STEP(step(p, 1)) STEP(step(p, 2)) STEP(step(p, 3))
 
@@ -54,6 +56,7 @@ bool promise_refuses;       /* the proposals that were made on earlier reports *
 bool promise_binds;         /* no founding by an answer that lacks the address and may be older than the promise */
 bool promise_outlasts;      /* even after the instance has followed another cluster */
 bool promise_is_to_process; /* one to a predecessor does not count */
+bool promise_is_to_listed;  /* it is made only once an answer has named the process */
 
 /* Rules of the proof by a witness. */
 bool witness_is_older;    /* it followed the cluster at the record's time */
@@ -77,7 +80,8 @@ bool unread_is_erased;      /* a process that could not read the record erases i
 /* Assumptions. */
 bool list_keeps_address; /* of a process with StaysListed, for as long as its sandbox lasts */
 bool directory_is_same;  /* all processes in such a sandbox look for their record in the same place */
-bool list_keeps_voters; /* the list drops no running voter */
+bool list_keeps_voters; /* the list drops no running voter that it has named */
+bool named_is_listed;   /* a process that is not listed yet gets no answer that names its predecessor */
 bool answer_is_younger; /* than the processes that it names, if it lacks a running one and allows a founding */
 
 /* Promises. */
@@ -91,10 +95,11 @@ bool may_change; /* the voters may change any number of times, and there is one 
 byte may_declare; /* the addresses whose processes may have StaysListed */
 
 byte running;
+byte late;      /* the processes that are not listed yet */
 byte declaring; /* the processes with StaysListed */
 byte silent;    /* the addresses that are listed without a process */
 byte cached; /* the old answer, or 0 */
-byte newer;  /* the processes that started after it */
+byte newer;  /* the processes that were listed after it */
 byte bound;  /* those whose promise forbids a founding by it */
 
 byte clusters = 1, ran = 1;
@@ -121,6 +126,7 @@ hidden byte c, d, i, listed;
 #define HOSTS(p)  (follows[p] != NONE && IN(p, hosts[follows[p]]))
 #define SERVES(p) (HOSTS(p) && IN(p, voters[follows[p]]) && COMMITS(follows[p]))
 #define RECORDS(p) (HOSTS(p) && IN(p, keeping & ~apart) && (IN(follows[p], ran) || !cluster_has_run))
+#define NAMED(p)  (!IN(p, late) || IN(p, cached) && !named_is_listed)
 #define MAY_USE_CACHED ((cached & newer) == 0 || !answer_is_younger)
 
 inline check() {
@@ -193,7 +199,8 @@ inline cache(answer) {
 /* Clears what no later step reads, which keeps the search small. */
 inline tidy() {
 	if
-	:: (cached & ~running) && (in_sandbox & ~cached) == 0 && answer_is_younger && lists_agree && members_are_gone || events == 0 && !resuming -> cache(0)
+	:: (cached & ~running) && (in_sandbox & ~cached) == 0 && answer_is_younger && named_is_listed && lists_agree && members_are_gone ||
+		events == 0 && !resuming -> cache(0)
 	:: else
 	fi;
 	bound = (events > 0 && bound -> (promise_outlasts && answer_is_younger -> cached : bound) : 0);
@@ -206,7 +213,9 @@ inline tidy() {
 	for (c : 0 .. CLUSTERS - 1) { doubting[c] = doubting[c] & cached }; skip
 }
 
-inline start(p) { events--; ADD(p, running); DROP(p, silent); newer = (cached -> newer | BIT(p) : 0) }
+inline list(p) { DROP(p, late); newer = (cached -> newer | BIT(p) : 0) }
+
+inline start(p) { events--; ADD(p, running); DROP(p, silent); list(p) }
 
 /* The process reads the record, if there is one. */
 inline restart(p, has_option) {
@@ -233,11 +242,11 @@ inline finish(p) {
 	:: else -> DROP(p, resuming)
 	fi;
 	for (d : 0 .. CLUSTERS - 1) { DROP(p, doubting[d]) };
-	silent = silent | declaring & BIT(p);
-	DROP(p, running); DROP(p, newer); DROP(p, bound); DROP(p, apart); DROP(p, unread); DROP(p, declaring)
+	silent = silent | declaring & ~late & BIT(p);
+	DROP(p, late); DROP(p, running); DROP(p, newer); DROP(p, bound); DROP(p, apart); DROP(p, unread); DROP(p, declaring)
 }
 
-#define MAY_PROPOSE(p) (IN(p, running) && clusters < CLUSTERS - may_change && events > 0)
+#define MAY_PROPOSE(p) (IN(p, LISTED) && clusters < CLUSTERS - may_change && events > 0)
 
 inline propose(p, answer) {
 	listed = answer; c = clusters; clusters++; events--;
@@ -260,19 +269,19 @@ inline found(p, x) {
 }
 
 inline adopt(p, x) {
-	x < clusters && IN(p, running & ~resuming) && COMMITS(x) ->
+	x < clusters && IN(p, LISTED & ~resuming) && COMMITS(x) ->
 	learn(p, x)
 }
 
 /* The report of a quorum arrives late. */
 inline adopt_late(p, x) {
-	IN(x, ran) && IN(p, running & ~resuming) && follows[p] != x ->
+	IN(x, ran) && IN(p, LISTED & ~resuming) && follows[p] != x ->
 	follow(p, x)
 }
 
 /* The leader p gives q a vote or takes it. A new replica has a new ID, so a recorded one no longer counts. */
 inline change(p, q) {
-	p != q && may_change && SERVES(p) && IN(follows[p], ran) && IN(q, running | voters[follows[p]]) ->
+	p != q && may_change && SERVES(p) && IN(follows[p], ran) && IN(q, LISTED | voters[follows[p]]) ->
 	c = follows[p]; voters[c] = voters[c] ^ BIT(q);
 	if
 	:: IN(q, voters[c] & ~hosts[c]) ->
@@ -288,7 +297,7 @@ inline change(p, q) {
 
 /* Instance q receives the report that p is resuming, and answers. */
 inline ask(p, q) {
-	p != q && IN(p, resuming) && IN(q, running) ->
+	p != q && IN(p, resuming) && IN(q, running) && (NAMED(p) || !promise_is_to_listed) ->
 	if
 	:: promise_refuses -> refuse(q)
 	:: else
@@ -317,6 +326,8 @@ proctype instance(byte p) provided (events > 0 || clusters > 1 && (resuming || (
 end:	do
 	STEP(!IN(p, running) && MAY_START -> restart(p, false))
 	STEP(IN(p, may_declare & ~running) && MAY_START -> restart(p, true))
+	STEP(!IN(p, running | silent) && MAY_START -> restart(p, IN(p, may_declare)); ADD(p, late))
+	STEP(IN(p, late) -> list(p))
 	STEP(!IN(p, running) && MAY_START && record[p] != NONE && (!IN(p, in_sandbox) || !directory_is_same) -> start(p); ADD(p, apart))
 	STEP(IN(p, in_sandbox & ~running) && MAY_START -> start(p); ADD(p, declaring); ADD(p, apart); ADD(p, unread))
 	STEP(IN(p, silent) -> end_sandbox(p))
@@ -324,10 +335,10 @@ end:	do
 	STEP(IN(p, running) -> finish(p))
 	STEP(RECORDS(p) && !copy_is_refused -> c = follows[p]; write(p, c); ADD(p, apart))
 	STEP(!IN(p, running) && !boot_is_same -> c = record[p]; write(p, c))
-	STEP(p == 0 -> cache(running | silent))
-	STEP(MAY_PROPOSE(p) && silent == 0 -> propose(p, running))
+	STEP(p == 0 -> cache(LISTED | silent))
+	STEP(MAY_PROPOSE(p) && silent == 0 -> propose(p, LISTED))
 	STEP(MAY_PROPOSE(p) && IN(p, cached) && (cached & (~running | bound | DOUBTING)) == 0 && MAY_USE_CACHED -> propose(p, cached))
-	STEP(MAY_PROPOSE(p) && cached == running && (cached & (bound | DOUBTING)) == 0 -> propose(p, cached))
+	STEP(MAY_PROPOSE(p) && cached == LISTED && (cached & (bound | DOUBTING)) == 0 -> propose(p, cached))
 	EACH(agree, p)
 	EACH(found, p)
 	STEP(SERVES(p) && !IN(follows[p], ran) -> ADD(follows[p], ran); check()) /* the grace period ends */
@@ -335,9 +346,9 @@ end:	do
 	EACH(adopt_late, p)
 	EACH(change, p)
 	EACH(ask, p)
-	STEP(IN(p, resuming & witnessed) || PROVES(p, running) -> reopen(p))
+	STEP(IN(p, resuming & witnessed) && NAMED(p) || PROVES(p, LISTED) -> reopen(p))
 	STEP(IN(p, resuming & declaring & in_sandbox) -> reopen(p))
-	STEP(PROVES(p, cached) && (MAY_USE_CACHED || cached != BIT(p) && !lists_agree || (cached & DOUBTING) && !members_are_gone) ->
+	STEP(PROVES(p, cached) && NAMED(p) && (MAY_USE_CACHED || cached != BIT(p) && !lists_agree || (cached & DOUBTING) && !members_are_gone) ->
 		reopen(p))
 	STEP(PROVES(p, BIT(p)) && !list_keeps_voters -> reopen(p))
 	od
@@ -348,6 +359,7 @@ init {
 		RULE(accepting_erases); RULE(accepting_gives_up); RULE(cluster_has_run); RULE(time_is_of_replica);
 		RULE(copy_is_refused); RULE(boot_is_same);
 		RULE(promise_refuses); RULE(promise_binds); RULE(promise_outlasts); RULE(promise_is_to_process);
+		RULE(promise_is_to_listed); RULE(named_is_listed);
 		RULE(witness_is_older); RULE(witness_is_unbroken); RULE(quorum_is_no_proof);
 		RULE(record_is_young); RULE(all_promise); RULE(no_other_cluster); RULE(lists_agree); RULE(members_are_gone);
 		RULE(listed_in_caches); RULE(sandbox_is_same); RULE(sandbox_is_of_replica); RULE(all_declare); RULE(unread_is_erased);
