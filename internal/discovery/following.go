@@ -141,10 +141,10 @@ func (in *Instance) yieldLocked(now state.Time, r *report.Report) {
 // noteRecentHostLocked remembers the sender of r if a cached answer could hide its replica.
 func (in *Instance) noteRecentHostLocked(now state.Time, r *report.Report) {
 	s := in.state
-	startedAt, isRecentHost := rules.RecentHost(s, now, r)
+	listedAt, isRecentHost := rules.RecentHost(s, now, r)
 	switch {
 	case isRecentHost:
-		isNews := s.RecentHosts.Add(r.Address, startedAt)
+		isNews := s.RecentHosts.Add(r.Address, listedAt)
 		if isNews {
 			in.Changed.Notify() // recordLoop passes the sender on to the next process
 		}

@@ -104,17 +104,18 @@ func TestRestartKeepsAPromise(t *testing.T) {
 // Host 2 has resumed its cluster by a wrong list, so it has asked for no promise. It is then cut off, and a cache returns
 // an answer from the time of its restart.
 func TestRivalThatFallsSilentIsNotForgotten(t *testing.T) {
-	const uptime = 5 * time.Second
+	const listedFor = 5 * time.Second
 	hearRival := func(f *fixture, listed ...int) *testInstance {
 		a, rival := f.open(1), leaderReport(clusterOf(1, 1, 2), 2)
-		rival.Uptime = uptime
+		rival.Uptime = time.Hour
+		rival.ListedFor = listedFor
 		a.answer(listed...)
 		a.observe(&report.Message{Report: rival})
 		a.settle(1)
 		return a
 	}
 	runInBubble(t, "until no cache can hide it", func(t *testing.T, f *fixture) {
-		expiry := time.Now().Add(timing.MaxAnswerAge - uptime)
+		expiry := time.Now().Add(timing.MaxAnswerAge - listedFor)
 		a := hearRival(f, 1, 2)
 		time.Sleep(time.Until(expiry) - time.Millisecond)
 		a.answer(1)
@@ -143,6 +144,7 @@ func TestNewProcessOfAnOldVoterIsNotForgotten(t *testing.T) {
 	c := clusterOf(1, 1, 2)
 	withAge := func(r *report.Report, age time.Duration) *report.Report {
 		r.Uptime = time.Hour // as after a change of address
+		r.ListedFor = age
 		r.Sightings = map[uint64]report.Sighting{2: {Age: age}}
 		return r
 	}
@@ -160,7 +162,7 @@ func TestNewProcessOfAnOldVoterIsNotForgotten(t *testing.T) {
 		"although another instance takes it for ended": func(a *testInstance) {
 			a.follow(resumed)
 			ended := map[uint64]report.Sighting{2: {Age: time.Hour, Ended: true}}
-			a.hear(&report.Report{Address: addr(3), Cluster: c, List: listOf(1, 1).Digest, Sightings: ended})
+			a.hear(&report.Report{Address: addr(3), Cluster: c, ListedFor: time.Hour, List: listOf(1, 1).Digest, Sightings: ended})
 		},
 		"by an instance that has not adopted its cluster": func(a *testInstance) { a.observe(&report.Message{Report: resumed}) },
 		"while its replica is still opening":              func(a *testInstance) { a.hear(withAge(voterReport(c, 2), age)) },

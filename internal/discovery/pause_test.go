@@ -45,6 +45,7 @@ func TestPausedVoterWhoseListFails(t *testing.T) {
 func TestIsolatedVoter(t *testing.T) {
 	runInBubble(t, "looks for a successor before it serves again", func(t *testing.T, f *fixture) {
 		in := f.open(1)
+		in.answer(1)
 		time.Sleep(timing.MaxAnswerAge)
 		in.settle(1)
 		require.True(t, in.checkPause())

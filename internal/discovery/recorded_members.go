@@ -24,18 +24,18 @@ func (in *Instance) knownMembersLocked() *dir.KnownMembers {
 	if len(in.state.Sightings) == 0 && len(promises) == 0 {
 		return nil
 	}
-	known := &dir.KnownMembers{Promises: make(map[string]time.Duration)}
+	known := &dir.KnownMembers{FromListing: true, Promises: make(map[string]time.Duration)}
 	for address, at := range promises {
 		known.Promises[address] = in.Uptime() - at
 	}
 	for _, m := range in.state.Sightings.Members() {
-		startedAt := m.Since
-		if restartedAt, ok := in.state.Promises[m.Address]; ok {
-			startedAt = max(startedAt, restartedAt)
+		listedAt := m.Since
+		if promisedAt, ok := in.state.Promises[m.Address]; ok {
+			listedAt = max(listedAt, promisedAt)
 		}
 		c := *m.Cluster
 		c.Members = nil
-		known.Members = append(known.Members, dir.KnownMember{Cluster: c, ID: m.ID, Address: m.Address, Age: in.Uptime() - startedAt, MayFound: m.MayFound})
+		known.Members = append(known.Members, dir.KnownMember{Cluster: c, ID: m.ID, Address: m.Address, Age: in.Uptime() - listedAt, MayFound: m.MayFound})
 	}
 	slices.SortFunc(known.Members, func(a, b dir.KnownMember) int { return cmp.Compare(a.Address, b.Address) })
 	// The clocks are read after the ages, so that a pause in between makes no member look older.
@@ -60,13 +60,19 @@ func (in *Instance) loadKnownMembers(address string) {
 		elapsed = in.Clock.Since(time.UnixMilli(known.Clock))
 	}
 	recordedAt := in.Uptime() - max(elapsed, 0)
+	listedAt := func(age time.Duration) time.Duration {
+		if !known.FromListing {
+			return recordedAt
+		}
+		return recordedAt - age
+	}
 
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for promisedTo, age := range known.Promises {
-		in.state.FormerPromises.Add(promisedTo, recordedAt-age)
+		in.state.FormerPromises.Add(promisedTo, listedAt(age))
 	}
 	for _, m := range known.Members {
-		in.state.Sightings.AddRecorded(list.Member{Cluster: &m.Cluster, ID: m.ID, Address: m.Address, Since: recordedAt - m.Age, MayFound: m.MayFound})
+		in.state.Sightings.AddRecorded(list.Member{Cluster: &m.Cluster, ID: m.ID, Address: m.Address, Since: listedAt(m.Age), MayFound: m.MayFound})
 	}
 }

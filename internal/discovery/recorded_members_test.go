@@ -41,6 +41,16 @@ func TestRestartKeepsTheKnownMembers(t *testing.T) {
 			require.NoError(a.t, a.recorder.file.Write(a.dir, *r))
 			a.restart(gap)
 		},
+		"from a record of afb84e41, with the ages of the processes": func(a *restartable) {
+			r, err := dir.ParseRecord(a.record().dir)
+			require.NoError(a.t, err)
+			r.Known.FromListing = false
+			for i := range r.Known.Members {
+				r.Known.Members[i].Age = time.Hour
+			}
+			require.NoError(a.t, a.recorder.file.Write(a.dir, *r))
+			a.restart(gap)
+		},
 		"after a promise to an old member": func(a *restartable) {
 			time.Sleep(time.Hour)
 			a.hear(&report.Report{Instance: "restarted", Address: addr(3), Groups: 1, Resuming: true})

@@ -214,6 +214,15 @@ func TestRulesOfPromises(t *testing.T) {
 		a.observe(&late)
 		require.True(t, a.report().Resuming)
 	})
+	runInBubble(t, "promise_is_to_listed", func(t *testing.T, f *fixture) {
+		a := newRestartable(f).restart(time.Minute)
+		a.answer(2)
+		a.ask(2)
+		time.Sleep(timing.MaxAnswerAge) // a promise at the first report would have expired
+		require.True(t, a.resumes(1, 2))
+		a.witness.settle(2)
+		a.witness.requireWaits("may have restarted")
+	})
 	runInBubble(t, "promise_is_to_process/and binds anew", func(t *testing.T, f *fixture) {
 		a := newRestartable(f).restart(time.Minute)
 		a.ask(2)

@@ -10,15 +10,18 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
 // The subtests in this file are named after the rules of the founding model. Each fails if the code lacks its rule. The
 // tables in package rules test the decisions alone. These subtests show that an instance also acts on the decisions.
 
-// rulesAboutFiles have no table test, since they say what a directory must contain.
-var rulesAboutFiles = []string{"accepting_erases", "never_runs_twice", "copy_is_refused", "boot_is_same", "unread_is_erased"}
+// rulesWithoutTable are not decided in package rules. They say what a directory must contain, or whom a leader invites.
+var rulesWithoutTable = []string{"accepting_erases", "never_runs_twice", "copy_is_refused", "boot_is_same", "unread_is_erased", "member_is_listed"}
 
 func TestEachRuleOfTheModelHasATest(t *testing.T) {
 	read := func(files ...string) (text string) {
@@ -41,7 +44,7 @@ func TestEachRuleOfTheModelHasATest(t *testing.T) {
 				t.Errorf("%s has no subtest %s", file, rule[1])
 			}
 			hasRow := regexp.MustCompile(`\{"` + rule[1] + `["/]`).MatchString(tables)
-			if !hasRow && !slices.Contains(rulesAboutFiles, rule[1]) {
+			if !hasRow && !slices.Contains(rulesWithoutTable, rule[1]) {
 				t.Errorf("no table in package rules has a row %s", rule[1])
 			}
 		}
@@ -194,6 +197,31 @@ func TestRulesOfDepartures(t *testing.T) {
 		a.follow(leaderReport(c, 2))
 		a.settle(1)
 		a.requireWaitsFor(3)
+	})
+	runInBubble(t, "age_is_from_listing", func(t *testing.T, f *fixture) {
+		a, b, leader := f.open(1), f.open(2), leaderReport(clusterOf(1, 1, 2, 3), 3)
+		b.answer(1, 3)
+		time.Sleep(time.Hour)
+		b.follow(leader)
+		b.invite(2, leader)
+		a.follow(leader)
+		a.ask(2)
+		a.settle(1, 3)
+		require.ErrorContains(t, a.offer(proposedBy(2, 3), a.report()), addr(2))
+	})
+	runInBubble(t, "member_is_listed", func(t *testing.T, f *fixture) {
+		a, c := f.open(1), clusterOf(1, 5, 1)
+		l := &leadership{in: a.Instance, hosted: &hosted{Replica: &state.Replica{ID: 1, Cluster: c}}}
+		a.state.Adopt(a.now(), c)
+		candidates := func(listed ...int) plan.InstanceInfos {
+			a.answer(listed...)
+			a.hear(&report.Report{Address: addr(2), Groups: 1, Cluster: c, Available: true})
+			s, ok := l.situation([]raft.Membership{{}}, nil)
+			require.True(t, ok)
+			return s.Candidates
+		}
+		require.Empty(t, candidates(1))
+		require.Len(t, candidates(1, 2), 1)
 	})
 	runInBubble(t, "order_is_of_voter", func(t *testing.T, f *fixture) {
 		a, voter := f.open(1), leaderReport(clusterOf(1, 1, 2), 2)

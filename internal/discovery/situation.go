@@ -130,8 +130,8 @@ func hasUnlistedCandidate(s *state.State, now state.Time) bool {
 			return false
 		}
 		sender := s.Peers[r.Address]
-		startedAt := now.Uptime - sender.Uptime(now)
-		mayBeNewer := !s.List.WasNamed(r.Address) || !s.List.IsFromAfter(startedAt)
+		listedAt := sender.HeardAt - cmp.Or(r.ListedFor, r.Uptime)
+		mayBeNewer := !s.List.WasNamed(r.Address) || !s.List.IsFromAfter(listedAt)
 		wouldFollow := r.Cluster == nil && sender.ListsUs
 		return mayBeNewer && (r.Follows(s.Cluster()) || wouldFollow)
 	}) != nil

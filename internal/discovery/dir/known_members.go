@@ -12,6 +12,9 @@ type KnownMembers struct {
 	// Promises has, by address, the age of each promise that still binds. The address need not be a member's.
 	Promises map[string]time.Duration `json:"promises,omitempty"`
 
+	// FromListing says that the ages count from the listing. Release afb84e41 omits it, and counts from the start of a process.
+	FromListing bool `json:"from_listing,omitempty"`
+
 	// The time at which the members and promises had their ages.
 	LeaseClock time.Duration `json:"lease_clock"`
 	Clock      int64         `json:"clock"` // in Unix milliseconds
@@ -22,7 +25,7 @@ type KnownMember struct {
 	Cluster report.Cluster `json:"cluster"` // without its members
 	ID      uint64         `json:"id"`
 	Address string         `json:"address"`
-	Age     time.Duration  `json:"age"` // a lower bound on the time since the member's process started
+	Age     time.Duration  `json:"age"` // a lower bound on the time since the member was listed
 
 	MayFound bool `json:"may_found,omitempty"` // it has reported that it could found a cluster
 }

@@ -97,7 +97,7 @@ func (h *answerHistory) isOld(address string) bool {
 
 type listedTimes struct {
 	first, last time.Duration // when an answer named the address
-	ended       time.Duration // when one lacked it that was too late to be from before its start, or 0
+	ended       time.Duration // when one lacked it that was too late to be from before it was listed, or 0
 }
 
 // Share returns the latest answer of the instance at from, or nil if it may be a sample or can replace no other.

@@ -25,13 +25,13 @@ type memberKey struct {
 type sighting struct {
 	cluster *report.Cluster
 	address string
-	since   time.Duration // an uptime of this instance at which the member's process had started; may be negative
+	since   time.Duration // an uptime of this instance at which the list had named the member; may be negative
 	digest  string        // of the latest answer that the member itself is known to have got
 	answer  []string      // the first such answer that this instance has got too, or nil
 	endedIn string        // digest of an answer that another instance knows to be from after the member's end
 
 	hasReported bool          // the member itself has told this instance its age
-	latestStart time.Duration // like since, for the newest process of the member that has done so
+	latestSince time.Duration // like since, for the newest process of the member that has done so
 
 	isFromRecord bool // a former process made the sighting, and the member may have restarted since
 	mayFound     bool // the member has reported that it could found a cluster
@@ -40,13 +40,13 @@ type sighting struct {
 // hasResumed reports whether a later process runs the member than the process that since is about. Reports of other
 // instances cannot show that, and a wrong list may have kept the later process from asking for a promise.
 func (s *sighting) hasResumed() bool {
-	return s.hasReported && s.latestStart-s.since > timing.ReportDelay
+	return s.hasReported && s.latestSince-s.since > timing.ReportDelay
 }
 
-// startedAt returns a time at which the newest known process of the member had started.
-func (s *sighting) startedAt() time.Duration {
+// listedAt returns a time at which the list had named the newest known process of the member.
+func (s *sighting) listedAt() time.Duration {
 	if s.hasResumed() {
-		return s.latestStart
+		return s.latestSince
 	}
 	return s.since
 }
@@ -55,7 +55,7 @@ func (s *sighting) startedAt() time.Duration {
 // then ended, and l names whatever has succeeded it.
 func (s *sighting) hasDeparted(l *List) bool {
 	if s.hasResumed() { // the other proofs may be about the former process
-		return l.IsFromAfter(s.latestStart)
+		return l.IsFromAfter(s.latestSince)
 	}
 	isShownByAnother := s.endedIn == l.Digest
 	if isShownByAnother || l.IsFromAfter(s.since) {
@@ -69,7 +69,7 @@ func (s *sighting) hasDeparted(l *List) bool {
 // move the instance away from a cluster that still runs. See docs/design/discovery.md, "When an instance forgets a cluster".
 type Sightings map[memberKey]*sighting
 
-// SetMembers records the present members of c, given as addresses by replica ID.
+// SetMembers records the present members of c, given as addresses by replica ID. Each was listed before it became a member.
 func (all Sightings) SetMembers(c *report.Cluster, members map[uint64]string, now time.Duration) {
 	maps.DeleteFunc(all, func(key memberKey, s *sighting) bool {
 		if key.cluster == c.ID {
@@ -99,7 +99,7 @@ func (all Sightings) ForgetBefore(c *report.Cluster) {
 // ForgetOldBefore is like ForgetBefore for any running cluster. Wall clocks order the clusters, and may be wrong. So it
 // drops only the members that are too old for l, or any later answer, to hide them.
 func (all Sightings) ForgetOldBefore(c *report.Cluster, l *List) {
-	maps.DeleteFunc(all, func(_ memberKey, s *sighting) bool { return c.NewerThan(s.cluster) && l.IsFromAfter(s.startedAt()) })
+	maps.DeleteFunc(all, func(_ memberKey, s *sighting) bool { return c.NewerThan(s.cluster) && l.IsFromAfter(s.listedAt()) })
 }
 
 // ForgetFounder drops the first member of c.
@@ -117,7 +117,7 @@ type Member struct {
 // Members returns the members for the instance's record.
 func (all Sightings) Members() (members []Member) {
 	for key, s := range all {
-		members = append(members, Member{Cluster: s.cluster, ID: key.replica, Address: s.address, Since: s.startedAt(), MayFound: s.mayFound})
+		members = append(members, Member{Cluster: s.cluster, ID: key.replica, Address: s.address, Since: s.listedAt(), MayFound: s.mayFound})
 	}
 	return members
 }
@@ -137,19 +137,22 @@ func (all Sightings) LikelyFounders() Sightings {
 	return members
 }
 
-// Learn takes in what r says about the members of its cluster. own is this instance's list.
+// Learn takes in what r says about the members of its cluster. own is this instance's list. The ages in the report of
+// an earlier release can show a restart, but are no proof that a member has ended.
 func (all Sightings) Learn(r *report.Report, own *List, now time.Duration) {
 	for id, reported := range r.Sightings {
 		s := all[memberKey{r.Cluster.ID, id}]
 		if s == nil {
 			continue
 		}
-		startedAt := now - reported.Age
-		s.since = min(s.since, startedAt)
-		isNewest := !s.hasReported || startedAt > s.latestStart
+		since := now - reported.Age
+		if r.CountsFromListing() {
+			s.since = min(s.since, since)
+		}
+		isNewest := !s.hasReported || since > s.latestSince
 		if r.Hosts(r.Cluster, id) && isNewest {
 			s.hasReported = true
-			s.latestStart = startedAt
+			s.latestSince = since
 		}
 		if s.digest == "" || r.Hosts(r.Cluster, id) {
 			s.digest = reported.List
@@ -157,7 +160,7 @@ func (all Sightings) Learn(r *report.Report, own *List, now time.Duration) {
 		if r.Address == s.address && !r.CannotFound {
 			s.mayFound = true
 		}
-		if reported.Ended {
+		if reported.Ended && r.CountsFromListing() {
 			s.endedIn = r.List
 		}
 		if s.answer == nil && reported.List == own.Digest && own.Has(s.address) {
@@ -187,7 +190,7 @@ func (all Sightings) Knows(c *report.Cluster) bool {
 	return false
 }
 
-// HasOlder reports whether a member ran at address before the given uptime.
+// HasOlder reports whether a member was listed at address before the given uptime.
 func (all Sightings) HasOlder(address string, before time.Duration) bool {
 	for _, s := range all {
 		if s.address == address && s.since < before {

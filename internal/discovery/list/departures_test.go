@@ -34,12 +34,23 @@ func TestSightingsShowADeparture(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			all, c := make(Sightings), clusterOf(1, 1, 2)
 			all.SetMembers(c, c.Voters(), now)
-			all.Learn(&report.Report{Cluster: c, List: listOf(now, 1, 3).Digest, Sightings: map[uint64]report.Sighting{2: tt.reported}}, own, now)
+			all.Learn(&report.Report{Cluster: c, ListedFor: now, List: listOf(now, 1, 3).Digest, Sightings: map[uint64]report.Sighting{2: tt.reported}}, own, now)
 			require.Equal(t, tt.departed, all.Obstacle(tt.next, report.Label{}.At) == "")
 			require.Equal(t, tt.departed, all.Report(c, tt.next, now)[2].Ended)
 			require.False(t, all.Report(c, own, now)[2].Ended, "it is listed")
 		})
 	}
+}
+
+// Such a release counts from the start of the member's process, which may be long before the member was listed.
+func TestEarlierReleaseProvesNoDeparture(t *testing.T) {
+	const now = time.Hour
+	all, c, next := make(Sightings), clusterOf(1, 1, 2), listOf(now, 1, 3)
+	all.SetMembers(c, c.Voters(), now)
+	reported := map[uint64]report.Sighting{2: {Age: time.Hour, Ended: true}}
+	all.Learn(&report.Report{Cluster: c, List: next.Digest, Sightings: reported}, listOf(now, 1, 2, 3), now)
+	require.NotEmpty(t, all.Obstacle(next, report.Label{}.At))
+	require.Empty(t, all.Obstacle(listOf(now+timing.MaxAnswerAge, 1, 3), report.Label{}.At))
 }
 
 func TestSightingsKeepMembers(t *testing.T) {

@@ -27,6 +27,9 @@ type Report struct {
 	Recorded     string `json:"recorded,omitempty"`      // ID of the cluster whose replica it is resuming
 	WantsRestore bool   `json:"wants_restore,omitempty"` // it has a backup for the next cluster
 
+	// ListedFor is the time since an answer first named the instance, and is never 0. Release afb84e41 omits it too.
+	ListedFor time.Duration `json:"listed_for,omitempty"`
+
 	Leaving     bool `json:"leaving,omitempty"`     // the instance is shutting down
 	Hurried     bool `json:"hurried,omitempty"`     // its Shutdown is running out of time; release 21f55865 ignores this
 	Available   bool `json:"available,omitempty"`   // it would accept an invitation
@@ -79,6 +82,10 @@ func (r *Report) Hosts(c *Cluster, replica uint64) bool {
 // ChecksRivals reports whether the sender is newer than release 6691710f, which lacks the fields about wrong lists.
 func (r *Report) ChecksRivals() bool { return r.Clock != 0 }
 
+// CountsFromListing reports whether the sender counts the ages in its sightings from the listing of each member. Up to
+// release afb84e41, an instance counts from the start of the member's process.
+func (r *Report) CountsFromListing() bool { return r.ListedFor != 0 }
+
 // NeedsVote reports whether the sender is of release 6691710f, which is ready only once it votes or five others do.
 func (r *Report) NeedsVote() bool { return r.Age == 0 }
 
@@ -123,7 +130,7 @@ type RaftState struct {
 	Voters map[uint64]string `json:"voters,omitempty"` // of the first group, with their addresses
 }
 
-// A Sighting says how long a member has run, and which answer of Discover the member has got.
+// A Sighting says how long a member has been listed, and which answer of Discover the member has got.
 type Sighting struct {
 	Age   time.Duration `json:"age"`
 	List  string        `json:"list,omitempty"`

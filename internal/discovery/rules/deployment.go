@@ -38,7 +38,7 @@ func isListed(r *report.Report, l *list.List) bool {
 	return namesMost && (named == all || hasSameList)
 }
 
-// mayBeListed reports whether the list names the member at address, or may be a cached answer from before its start.
+// mayBeListed reports whether the list names the member at address, or may be a cached answer from before it was listed.
 func mayBeListed(s *state.State, address string) bool {
 	return s.List.Has(address) || !s.Sightings.HasOlder(address, s.List.AskedAt-timing.MaxAnswerAge)
 }

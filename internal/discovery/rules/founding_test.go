@@ -146,6 +146,16 @@ func TestKnownMembersAreObstacles(t *testing.T) {
 			in.SetMembers(in.now, c)
 			in.settle(1, 2)
 		}, waitsFor(3)},
+		{"age_is_from_listing", func(in *instance) {
+			member := newInstance()
+			member.SetAddress(member.now, addr(3))
+			member.answerFor(time.Hour, 1, 2)
+			member.answer(1, 2, 3)
+			member.follow(old)
+			member.StartReplica(3)
+			in.Learn(in.now, OwnReport(member.State, member.now))
+			in.settle(1, 2)
+		}, waitsFor(3)},
 		{"order_is_of_voter/its answer lacked the new address", func(in *instance) {
 			host3GotAnswer(in, 1, 2, 3)
 			in.settle(1, 2, 4)

@@ -25,6 +25,8 @@ func OwnReport(s *state.State, now state.Time) *report.Report {
 		Answer:   s.List.Shared,
 		Unlisted: s.List.Err != nil || !s.List.Has(s.Address()),
 
+		ListedFor: max(now.Uptime-s.ListedAt(now), 1),
+
 		CannotFound:  cannotFound(s, now),
 		Obstacle:     Obstacle(s, now),
 		WantsRestore: wantsRestore(s),
@@ -40,7 +42,7 @@ func OwnReport(s *state.State, now state.Time) *report.Report {
 		r.Sightings = s.Sightings.Report(r.Cluster, s.List, now.Uptime)
 	}
 	if r.Replica != nil {
-		r.Sightings[r.Replica.ID] = report.Sighting{Age: now.Uptime - s.MovedAt(), List: r.List}
+		r.Sightings[r.Replica.ID] = report.Sighting{Age: now.Uptime - s.ListedAt(now), List: r.List}
 	}
 	return r
 }

@@ -18,7 +18,7 @@ func TestReportShowsAnUnusableList(t *testing.T) {
 
 func TestReportHasTheAgesOfTheMembers(t *testing.T) {
 	joinedLately := func(in *instance) {
-		in.wait(time.Hour - in.now.Uptime)
+		in.answerFor(time.Hour, 1, 2)
 		in.follow(clusterOf(1, 1, 1, 2))
 	}
 	ages := func(in *instance) (ages []time.Duration) {
@@ -36,5 +36,15 @@ func TestReportHasTheAgesOfTheMembers(t *testing.T) {
 			in.SetAddress(in.now, addr(3))
 			in.StartReplica(1)
 		}, []time.Duration{0, 0}},
+		{"the answers have named a former process at the address", func(in *instance) {
+			in.answer(2)
+			in.answerFor(time.Second, 1, 2)
+			in.StartReplica(1)
+		}, []time.Duration{time.Second, time.Second}},
+		{"a member keeps its age while an answer lacks it", func(in *instance) {
+			in.StartReplica(1)
+			in.answer(2)
+			in.answer(1, 2)
+		}, []time.Duration{time.Hour, 0}},
 	})
 }

@@ -48,6 +48,13 @@ func TestProofByAWitness(t *testing.T) {
 			in.message(2).Promise.Following = time.Minute
 		}, noProof},
 		{"promise_is_to_process", func(in *instance) { in.message(2).Promise.Instance = "its predecessor" }, noProof},
+		{"promise_is_to_listed", func(in *instance) {
+			in.answer(2)
+			witness := newInstance()
+			witness.MakePromise(witness.now, OwnReport(in.State, in.now))
+			in.message(2).Promise.Instance = witness.PeerAt(addr(1)).PromisedTo
+			in.answer(1, 2)
+		}, noProof},
 		{"the witness's latest message has no promise", func(in *instance) {
 			in.deliver()
 			in.from(2).Cluster = recorded

@@ -1,7 +1,6 @@
 package rules
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
@@ -66,15 +65,15 @@ func showsListedRival(s *state.State, r *report.Report) bool {
 }
 
 // RecentHost tells whether the sender of r hosts a replica of another cluster, and is so new that a cached answer may
-// lack it. The sender may fall silent, and rule 2 does not cover it. So it counts as if it had got a promise at its start.
-func RecentHost(s *state.State, now state.Time, r *report.Report) (startedAt time.Duration, isRecentHost bool) {
+// lack it. The sender may fall silent, and rule 2 does not cover it. So it counts as if it had got a promise when it was listed.
+func RecentHost(s *state.State, now state.Time, r *report.Report) (listedAt time.Duration, isRecentHost bool) {
 	if !r.FollowsOtherThan(s.Cluster()) || r.Replica == nil {
 		return 0, false
 	}
-	startedAt = now.Uptime - cmp.Or(r.Sightings[r.Replica.ID].Age, r.Uptime) // that age also counts from a change of address
-	mayBeHidden := !s.List.IsFromAfter(startedAt)
+	listedAt = now.Uptime - r.ListedFor // an earlier release does not say, so it always counts as new
+	mayBeHidden := !s.List.IsFromAfter(listedAt)
 	clusterHasRun := r.Running() || r.Cluster.Version > 0
-	return startedAt, mayBeHidden && clusterHasRun && mayBelong(s, now, r)
+	return listedAt, mayBeHidden && clusterHasRun && mayBelong(s, now, r)
 }
 
 // rivalAddress returns an address at which a rival of this deployment runs while this instance's cluster has not run

@@ -85,7 +85,12 @@ func TestRecentHost(t *testing.T) {
 		{"its cluster has just begun to run", func(in *instance) { in.leads(3, proposedBy(1, 3)) }, true},
 		{"its cluster has never run", func(in *instance) { in.leads(3, proposedBy(1, 3)).Replica.Ready = false }, false},
 		{"it has no replica", func(in *instance) { in.from(3).Replica = nil }, false},
-		{"it is too old to be hidden", func(in *instance) { in.from(3).Uptime = time.Hour }, false},
+		{"it is too old to be hidden", func(in *instance) { in.from(3).ListedFor = time.Hour }, false},
+		{"its process is old, but was listed late", func(in *instance) {
+			in.from(3).Uptime = time.Hour
+			in.from(3).ListedFor = time.Second
+		}, true},
+		{"an earlier release does not say when it was listed", func(in *instance) { in.from(3).Uptime = time.Hour }, true},
 		{"it is of another deployment", func(in *instance) { in.message(3).ListsYou = false }, false},
 		{"rule 2 covers it", func(in *instance) { in.follow(in.from(3).Cluster) }, false},
 	})

@@ -45,7 +45,8 @@ type State struct {
 	revision    uint64
 	generation  uint64
 	address     string
-	movedAt     time.Duration
+	listedAt    time.Duration
+	wasListed   bool // listedAt is set
 	absentAt    time.Duration
 	following   following
 	quorumAt    time.Duration
@@ -62,7 +63,7 @@ type State struct {
 	Sightings list.Sightings   // the known members
 	Observed  Observed
 
-	// The processes that have started so lately that a cached answer may lack them. Such an answer allows no founding.
+	// The processes that were listed so lately that a cached answer may lack them. Such an answer allows no founding.
 	// The caller adds to the last two maps, and adds the recorded members to Sightings. That only adds obstacles.
 	Promises       list.Promises // to resuming processes; only these also forbid a resumption after a short gap
 	FormerPromises list.Promises // from the record of the former process
@@ -109,8 +110,14 @@ func (s *State) Generation() uint64 { return s.generation }
 // Address returns the address of the instance, or "" until the instance has found one.
 func (s *State) Address() string { return s.address }
 
-// MovedAt returns when the instance last changed its address, or 0. Only later answers must name the new address.
-func (s *State) MovedAt() time.Duration { return s.movedAt }
+// ListedAt returns when the first answer arrived that named the instance at its present address. Until there is such an
+// answer, it returns the present time. A process may run for minutes before it is listed, so its start proves nothing.
+func (s *State) ListedAt(now Time) time.Duration {
+	if !s.wasListed {
+		return now.Uptime
+	}
+	return s.listedAt
+}
 
 // AbsentAt returns when the instance was last unlisted or paused, and so may have missed a founding.
 func (s *State) AbsentAt() time.Duration { return s.absentAt }

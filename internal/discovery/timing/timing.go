@@ -41,7 +41,7 @@ const (
 	// ProvenAge is the age from which an instance is proven, however old the other instances are. A bad version mostly
 	// crashes sooner.
 	ProvenAge = time.Minute
-	// ReportDelay is how far two reports may disagree on the start of one process, since each takes time to arrive. A larger
+	// ReportDelay is how far two reports may disagree on when one process was listed, since each takes time to arrive. A larger
 	// difference counts as a restart, which can only delay a founding. It equals the default of Times.Response.
 	ReportDelay = time.Second / 2
 	// ClockTolerance is how far two wall clocks may differ and still agree. It is well below the shortest grace period.
@@ -60,8 +60,8 @@ const (
 	ReopenMargin = 2 * RecordInterval
 	// MaxRecordLag is how long a replica may have run after its last record. A later change has put a file back. Safety.
 	MaxRecordLag = 3 * RecordInterval
-	// WitnessesListed is the time after a record from which an answer names every witness of that record. A witness has
-	// started before the record, so that takes one MaxAnswerAge. The second is a margin. Safety.
+	// WitnessesListed is the time after a record from which an answer names every witness of that record. A witness was
+	// listed before the record, so that takes one MaxAnswerAge. The second is a margin. Safety.
 	WitnessesListed = 2 * MaxAnswerAge
 	// OrphanLifetime is how long the temporary directory of a killed process is kept for its restart.
 	OrphanLifetime = 3 * maxRestartDelay

@@ -41,9 +41,10 @@ func ProposedBy(start int64, founder int) *report.Cluster {
 	return c
 }
 
-// VoterReport returns the report of host n, whose replica of c has no quorum.
+// VoterReport returns the report of host n, which has just been listed, and whose replica of c has no quorum.
 func VoterReport(c *report.Cluster, n int) *report.Report {
-	return &report.Report{Address: Addr(n), Groups: 1, Cluster: c, Replica: &report.ReplicaState{ID: uint64(n), RaftState: report.RaftState{Voters: c.Voters()}}}
+	replica := &report.ReplicaState{ID: uint64(n), RaftState: report.RaftState{Voters: c.Voters()}}
+	return &report.Report{Address: Addr(n), Groups: 1, ListedFor: 1, Cluster: c, Replica: replica}
 }
 
 // LeaderReport returns the report of host n, which leads the running cluster c.
