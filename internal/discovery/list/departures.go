@@ -33,7 +33,7 @@ type sighting struct {
 	hasReported bool          // the member itself has told this instance its age
 	latestSince time.Duration // like since, for the newest process of the member that has done so
 
-	isFromRecord bool // a former process made the sighting, and the member may have restarted since
+	isFromRecord bool // only a former process has seen the member
 	mayFound     bool // the member has reported that it could found a cluster
 }
 
@@ -70,11 +70,14 @@ func (s *sighting) hasDeparted(l *List) bool {
 type Sightings map[memberKey]*sighting
 
 // SetMembers records the present members of c, given as addresses by replica ID. Each was listed before it became a member.
+// A recorded member keeps its age. Otherwise a process in a crash loop would never see that the member has ended.
 func (all Sightings) SetMembers(c *report.Cluster, members map[uint64]string, now time.Duration) {
 	maps.DeleteFunc(all, func(key memberKey, s *sighting) bool {
 		if key.cluster == c.ID {
 			_, isMember := members[key.replica]
-			return !isMember
+			// A resumed replica may have a voter in its log that c lacks, and takes a moment to read that log.
+			mayBeInLog := s.isFromRecord && c.Version <= s.cluster.Version
+			return !isMember && !mayBeInLog
 		}
 		// A founder that makes another proposal reports what became of its earlier ones.
 		bothAreProposals := s.cluster.Version == 0 && c.Version == 0
@@ -82,9 +85,10 @@ func (all Sightings) SetMembers(c *report.Cluster, members map[uint64]string, no
 	})
 	for id, address := range members {
 		key := memberKey{c.ID, id}
-		if all[key] == nil || all[key].isFromRecord {
+		if all[key] == nil {
 			all[key] = &sighting{since: now}
 		}
+		all[key].isFromRecord = false
 		all[key].cluster = c
 		all[key].address = cmp.Or(address, all[key].address)
 	}

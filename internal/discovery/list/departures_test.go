@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
+	"github.com/quorumlock/quorumlock/internal/testing/reporttest"
 )
 
 // An instance with the list {1, 2, 3} learns of a member at host 2, and gets a report from host 3, whose list is {1, 3}.
@@ -77,7 +78,7 @@ func TestSightingsKeepMembers(t *testing.T) {
 	}
 }
 
-func TestRecordedMemberKeepsItsAgeUntilItIsSeenAgain(t *testing.T) {
+func TestRecordedMemberKeepsItsAge(t *testing.T) {
 	c, later := clusterOf(1, 1, 2), listOf(timing.MaxAnswerAge, 1)
 	recorded := Member{Cluster: c, ID: 2, Address: addr(2)}
 	all := make(Sightings)
@@ -89,6 +90,27 @@ func TestRecordedMemberKeepsItsAgeUntilItIsSeenAgain(t *testing.T) {
 
 	all.SetMembers(c, c.Voters(), time.Second)
 	all.AddRecorded(recorded)
-	require.NotEmpty(t, all.Obstacle(later, report.Label{}.At), "the member may have restarted since the record")
+	require.Empty(t, all.Obstacle(later, report.Label{}.At), "a resumption is no news of the member")
 	require.Len(t, all.LikelyFounders(), 1)
+
+	restarted := reporttest.VoterReport(c, 2)
+	restarted.Sightings = map[uint64]report.Sighting{2: {}}
+	all.Learn(restarted, later, time.Second)
+	require.NotEmpty(t, all.Obstacle(later, report.Label{}.At), "the member has restarted since the record")
+}
+
+// The former process knew the voter at host 3 only from its log, which may not have the address after a restart.
+func TestRecordedVoterOutlastsTheOpeningOfTheLog(t *testing.T) {
+	c := clusterOf(1, 1, 2)
+	voter := Member{Cluster: c, ID: 3, Address: addr(3)}
+	all := make(Sightings)
+	all.AddRecorded(voter)
+	all.SetMembers(c, c.Voters(), time.Hour)
+	all.SetMembers(c, map[uint64]string{2: addr(2), 3: ""}, time.Hour)
+	require.Contains(t, all.Members(), voter)
+
+	all = make(Sightings)
+	all.AddRecorded(voter)
+	all.SetMembers(clusterOf(1, 2, 2), c.Voters(), time.Hour)
+	require.Equal(t, addrs(2), all.Addresses(), "a later version of the cluster lacks the voter")
 }
