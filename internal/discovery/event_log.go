@@ -27,7 +27,7 @@ func (in *Instance) logLossLocked(now state.Time, warning string, args ...any) {
 		in.Log.Warn(warning, args...)
 	case state.Resuming:
 		why := cmp.Or(rules.ResumeObstacle(in.state, now), "the instances have agreed on a new cluster")
-		in.logNotResuming(why, in.crashes == 0 /* wasShutDown */)
+		in.logNotResuming(why, in.state.Crashes == 0 /* wasShutDown */)
 	}
 }
 

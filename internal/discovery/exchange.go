@@ -115,7 +115,6 @@ func (in *Instance) reportLocked() *report.Report {
 	r.Machine = in.cfg.Engine.BootID
 	r.Level = in.MaxLevel
 	r.Age = in.ageLocked()
-	r.Crashes = in.recentCrashesLocked()
 	r.Leaving = in.state.Leaving || in.moving
 	r.Hurried = in.hurried
 	r.Available = in.isAvailableLocked()

@@ -81,7 +81,6 @@ type Instance struct {
 	logsOutage  bool                // the last result of AssessClient was an outage, which the client logs
 
 	formerAge  time.Duration // the age that the former process has recorded
-	crashes    int           // of the former processes in a row; see recentCrashesLocked
 	formerKeys []string      // and its keys, until the client has them
 
 	hosted      *hosted // runs state.Replica, or is nil
@@ -188,15 +187,6 @@ func (in *Instance) sleepAtLeast(minPause, d time.Duration, wake <-chan struct{}
 
 // ageLocked returns the instance's age, which is never 0.
 func (in *Instance) ageLocked() time.Duration { return max(in.Uptime(), in.formerAge, 1) }
-
-// recentCrashesLocked returns how many processes in a row have ended on the instance's directory without Shutdown. The
-// count starts again once a process has run for timing.ProvenAge.
-func (in *Instance) recentCrashesLocked() int {
-	if in.Uptime() >= timing.ProvenAge {
-		return 0
-	}
-	return in.crashes
-}
 
 // Joined returns a channel that is closed once this instance votes or could take over a vote. A rolling update that waits
 // for that always leaves a substitute for the next voter.

@@ -74,7 +74,7 @@ func (in *Instance) loadRecord(address string) {
 		in.Log.Warn("Options.StaysListed does not apply to this restart: the process has a new network namespace, so its address may have left the list")
 	}
 	if r.Age != 0 {
-		in.crashes = r.Crashes + 1
+		in.state.Crashes = r.Crashes + 1
 	}
 	if r.Replica == nil {
 		return
@@ -111,7 +111,7 @@ func (in *Instance) writeRecord() error {
 	r := dir.Record{
 		Owner:   in.owner(in.state.Address()),
 		Age:     in.ageLocked(),
-		Crashes: in.recentCrashesLocked(),
+		Crashes: in.state.RecentCrashes(in.now()),
 		Keys:    in.keysLocked(),
 		Replica: in.replicaRecordLocked(),
 		Known:   in.knownMembersLocked(),

@@ -85,7 +85,7 @@ func (in *Instance) reopen(r *dir.ReplicaRecord) dir.UseFunc {
 // giveUpResumingLocked ends the resumption, if there is one.
 func (in *Instance) giveUpResumingLocked(why string) {
 	if in.state.Phase() == state.Resuming {
-		in.logNotResuming(why, in.crashes == 0 /* wasShutDown */)
+		in.logNotResuming(why, in.state.Crashes == 0 /* wasShutDown */)
 		in.state.GiveUpResuming()
 	}
 }

@@ -13,6 +13,7 @@ func OwnReport(s *state.State, now state.Time) *report.Report {
 		Label:    s.Label,
 		Address:  s.Address(),
 		Uptime:   now.Uptime,
+		Crashes:  s.RecentCrashes(now),
 		Clock:    now.Wall.UnixMilli(),
 		Groups:   s.Groups,
 

@@ -71,6 +71,7 @@ type State struct {
 
 	// The caller sets these fields. They need no revision, since an instance checks its own obstacles when it accepts.
 	Label      report.Label
+	Crashes    int           // of the former processes in a row; see RecentCrashes
 	Leaving    bool          // Shutdown was called
 	AddressErr error         // why there is no address, or why the address is not this instance's alone
 	HasLostIP  bool          // the machine no longer has the instance's IP address
@@ -121,6 +122,15 @@ func (s *State) ListedAt(now Time) time.Duration {
 
 // AbsentAt returns when the instance was last unlisted or paused, and so may have missed a founding.
 func (s *State) AbsentAt() time.Duration { return s.absentAt }
+
+// RecentCrashes returns how many processes in a row have ended on the instance's directory without Shutdown. The count
+// starts again once a process has run for timing.ProvenAge.
+func (s *State) RecentCrashes(now Time) int {
+	if now.Uptime >= timing.ProvenAge {
+		return 0
+	}
+	return s.Crashes
+}
 
 // ListProblem says what keeps the instance from finding itself in the list, or returns "".
 func (s *State) ListProblem() string {
