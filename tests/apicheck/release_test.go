@@ -25,6 +25,7 @@ var releases = []string{
 	"0652077",
 	"6691710f",
 	"21f55865",
+	"afb84e41",
 }
 
 const (

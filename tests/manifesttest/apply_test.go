@@ -118,7 +118,7 @@ func (d *deployment) startWithWrongImage(manifest string) {
 	d.await("the pods that cannot start are listed", func() bool { return len(d.lookUp("app-peers")) == d.replicas })
 }
 
-// applyOverLastRelease upgrades, and then takes back only the image, which does not know all variables of the manifest.
+// applyOverLastRelease upgrades, and then takes back only the image.
 func (d *deployment) applyOverLastRelease() {
 	d.image = releasedImage
 	d.apply(d.releasedManifest(lastRelease))

@@ -36,7 +36,7 @@ const (
 
 // These releases have shipped a deployment.yaml.
 const (
-	lastRelease    = "21f55865"
+	lastRelease    = "afb84e41"
 	unnamedRelease = "6691710f" // its manifest has neither a cluster name nor the label "quorumlock"
 )
 

@@ -84,12 +84,17 @@ func (c cluster) updateUnderLoad(t *testing.T, updates []update, replace func(*t
 	load.audit()
 }
 
-// replaceInstance starts a successor at a new address, and shuts the instance down once the successor is ready.
+// replaceInstance replaces an instance with a successor at a new address.
 func (c cluster) replaceInstance(t *testing.T, i int, u update) {
 	successor := newReplica(t, c[i].Replica, c[i].ID+uint64(len(c)))
 	successor.Auth = u.auth
+	c.replaceWith(t, i, successor, u.version)
+}
+
+// replaceWith starts a successor, and shuts the instance down once the successor is ready.
+func (c cluster) replaceWith(t *testing.T, i int, successor *replica, version *release) {
 	append(cluster{successor}, c...).list(t)
-	cluster{successor}.start(t, u.version)
+	cluster{successor}.start(t, version)
 	c[i].shutdown()
 	c[i] = successor
 	c.list(t)

@@ -15,6 +15,8 @@ func TestCronRecords(t *testing.T) {
 	t.Parallel()
 	t.Run("upgrade from 21f55865", func(t *testing.T) { testCronRecords(t, r21f55865, current) })
 	t.Run("rollback to 21f55865", func(t *testing.T) { testCronRecords(t, current, r21f55865) })
+	t.Run("upgrade from afb84e41", func(t *testing.T) { testCronRecords(t, afb84e41, current) })
+	t.Run("rollback to afb84e41", func(t *testing.T) { testCronRecords(t, current, afb84e41) })
 }
 
 // testCronRecords lets one version record the runs of election.Cron, and the other version continue the jobs. Each job
@@ -40,6 +42,29 @@ func testCronRecords(t *testing.T, writer, reader *release) {
 	log := string(c[0].child.ReadLog())
 	require.NotContains(t, log, "schedule has changed", "the recorded schedule was not recognized")
 	require.NotContains(t, log, "run failed", "a recorded outcome was not found")
+}
+
+// The versions take turns at a run that keeps failing. Each must count the attempts that the other has stored.
+func TestCronAttemptsCountAcrossVersions(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, protocol.Replica{Groups: 2}, 1)
+	c.start(t, afb84e41)
+	c.awaitMaxLevel()
+	planned := []int64{time.Now().Add(-time.Minute).UnixMilli()}
+	runsWithin := func(maxAttempts int) []int64 {
+		job := protocol.CronJob{Name: "failing", Times: planned, AtLeastOnce: true, MaxAttempts: maxAttempts, Fails: true}
+		return ask[[]int64](c[0].process, "Cron", job)
+	}
+	require.Equal(t, planned, runsWithin(1))
+	require.Equal(t, planned, runsWithin(2))
+
+	attempts := 2
+	for _, version := range []*release{current, afb84e41} {
+		c[0].restart(t, version)
+		require.Empty(t, runsWithin(attempts), "%s has counted too few attempts", version.name)
+		attempts++
+		require.Equal(t, planned, runsWithin(attempts), "%s has counted too many attempts", version.name)
+	}
 }
 
 // The versions take turns at one run. Only the current version stores attempts, and 21f55865 must not take that mark for a claim.

@@ -20,8 +20,11 @@ func TestInstances(t *testing.T) {
 	t.Parallel()
 	t.Run("rolling update from 6691710f", func(t *testing.T) { testRollingUpdate(t, r6691710f) })
 	t.Run("rolling update from 21f55865", func(t *testing.T) { testRollingUpdate(t, r21f55865) })
+	t.Run("rolling update from afb84e41", func(t *testing.T) { testRollingUpdate(t, afb84e41) })
 	t.Run("founded by 6691710f", func(t *testing.T) { testMixedFounding(t, r6691710f, current) })
 	t.Run("founded by current", func(t *testing.T) { testMixedFounding(t, current, r6691710f) })
+	t.Run("founded by afb84e41", func(t *testing.T) { testMixedFounding(t, afb84e41, current) })
+	t.Run("founded by current, beside afb84e41", func(t *testing.T) { testMixedFounding(t, current, afb84e41) })
 }
 
 // newInstances returns three listed instances that are not started yet. The first has the lowest address, so it is the founder.

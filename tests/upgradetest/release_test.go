@@ -52,9 +52,17 @@ var (
 		packageDir + "testdata/driver/peers.go":    "testdata/driver/peers.go",
 		packageDir + "testdata/driver/tuning.go":   "testdata/driver/tuning.go",
 	}}
+	afb84e41 = &release{name: "afb84e41", env: []string{"GOWORK=auto"}, overlay: map[string]string{
+		packageDir + "testdata/driver/attempts.go": "testdata/driver/attempts.go",
+		packageDir + "testdata/driver/cron.go":     "testdata/driver/cron.go",
+		packageDir + "testdata/driver/discover.go": "testdata/driver/discover.go",
+		packageDir + "testdata/driver/peers.go":    "testdata/driver/peers.go",
+		packageDir + "testdata/driver/secrets.go":  "testdata/driver/secrets.go",
+		packageDir + "testdata/driver/tuning.go":   "testdata/driver/tuning.go",
+	}}
 	current = &release{name: "current"}
 
-	releases = []*release{a7f6501, cee3eef, r0652077, r6691710f, r21f55865}
+	releases = []*release{a7f6501, cee3eef, r0652077, r6691710f, r21f55865, afb84e41}
 	// clientReleases are those that have package remote.
 	clientReleases = releases[1:]
 )

@@ -17,22 +17,30 @@ import (
 // from the instance.json of the former version. The third instance is the witness, so a slow restart does not matter.
 func TestInstancesResumeTheirReplicas(t *testing.T) {
 	t.Parallel()
-	for name, isTemporary := range map[string]bool{"with Dir": false, "without Dir": true} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			c := newInstances(t, protocol.Replica{Groups: 1, IsTemporary: isTemporary})
-			c.start(t, r21f55865)
-			id := c.awaitVoters(t)
-			for _, version := range []*release{current, r21f55865} {
-				require.Equal(t, id, c.restartMajority(t, version), "%s has founded a new cluster", version.name)
-				logs := string(c[0].child.ReadLog()) + string(c[1].child.ReadLog())
-				require.Contains(t, logs, "INFO resuming the replica of the former process")
-			}
-		})
+	for _, old := range []*release{r21f55865, afb84e41} {
+		t.Run(old.name+"/with Dir", func(t *testing.T) { testResumption(t, old, false) })
+		t.Run(old.name+"/without Dir", func(t *testing.T) { testResumption(t, old, true) })
 	}
 }
 
-// The release would not notice if a buffered log had lost its end, so it must not vote with such a log.
+func testResumption(t *testing.T, old *release, isTemporary bool) {
+	t.Parallel()
+	c := newInstances(t, protocol.Replica{Groups: 1, IsTemporary: isTemporary})
+	c.start(t, old)
+	id := c.awaitVoters(t)
+	// Such a log has format version 2. It opens only with a watermark that has the same cache ID.
+	isBuffered := old != r21f55865 && isTemporary && dir.MountID(c[0].Dir) != ""
+	if isBuffered {
+		require.Contains(t, string(c[0].child.ReadLog()), "grants_wait_for_fsync=false")
+	}
+	for _, version := range []*release{current, old} {
+		require.Equal(t, id, c.restartMajority(t, version), "%s has founded a new cluster", version.name)
+		logs := string(c[0].child.ReadLog()) + string(c[1].child.ReadLog())
+		require.Contains(t, logs, "INFO resuming the replica of the former process")
+	}
+}
+
+// Release 21f55865 would not notice if a buffered log had lost its end, so it must not vote with such a log.
 func TestReleaseResumesNoBufferedLog(t *testing.T) {
 	t.Parallel()
 	if dir.MountID(t.TempDir()) == "" {

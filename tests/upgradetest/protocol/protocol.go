@@ -20,7 +20,7 @@ type Replica struct {
 	Auth            Auth
 }
 
-// An Auth says how a process authenticates its peers. No release has Secrets or AllowPlaintext yet.
+// An Auth says how a process authenticates its peers. Secrets and AllowPlaintext exist since afb84e41.
 type Auth struct {
 	Secrets        []string
 	TLSDir         string // has tls.crt, tls.key and ca.crt
@@ -57,6 +57,7 @@ type CronJob struct {
 	Name        string
 	Times       []int64 // the whole schedule, in Unix milliseconds
 	AtLeastOnce bool
+	MaxAttempts int  // since afb84e41; 0 for no limit
 	Fails       bool // the first run fails, and ends the call
 }
 

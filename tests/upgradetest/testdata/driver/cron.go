@@ -12,6 +12,9 @@ import (
 	"github.com/quorumlock/quorumlock/tests/upgradetest/protocol"
 )
 
+// maxAttempts is set by attempts.go, which is left out for releases without election.MaxAttempts.
+var maxAttempts func(int) election.Option
+
 // A timeList is a schedule of sorted times, in Unix milliseconds.
 type timeList []int64
 
@@ -29,6 +32,9 @@ func (d *Driver) Cron(job protocol.CronJob, runs *[]int64) error {
 	var options []election.Option
 	if job.AtLeastOnce {
 		options = append(options, election.AtLeastOnce())
+	}
+	if job.MaxAttempts > 0 {
+		options = append(options, maxAttempts(job.MaxAttempts))
 	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()

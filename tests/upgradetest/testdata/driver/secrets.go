@@ -1,5 +1,7 @@
 package main
 
+// The API since afb84e41. Earlier releases are built without this file.
+
 import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/tests/upgradetest/protocol"

@@ -1,0 +1,47 @@
+//go:build unix
+
+package upgradetest
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/tests/upgradetest/protocol"
+)
+
+// A client holds one lock through a whole rolling update from afb84e41 and its rollback, so the lock outlives two sets of
+// instances. As in deployment.yaml, the instances have no Dir. Their logs are then buffered, if the machine allows that.
+func TestLockOutlastsUpdateAndRollback(t *testing.T) {
+	t.Parallel()
+	for name, auth := range map[string]protocol.Auth{
+		"without a secret": {},
+		"with a secret":    {Secrets: []string{strings.Repeat("a", 32)}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newInstances(t, protocol.Replica{Groups: 1, IsTemporary: true, Auth: auth})
+			c.start(t, afb84e41)
+			id := c.awaitVoters(t)
+			updates := []update{{current, auth}, {afb84e41, auth}}
+
+			// The client has no DNS to follow, so it gets the addresses of the successors in advance.
+			var successors cluster
+			for i := range len(updates) * len(c) {
+				successors = append(successors, newReplica(t, c[0].Replica, uint64(len(c)+1+i)))
+			}
+			client, _ := connect(t, afb84e41, slices.Concat(c, successors), "")
+			hold := client.acquire("held throughout")
+
+			c.updateUnderLoad(t, updates, func(t *testing.T, i int, u update) {
+				c.replaceWith(t, i, successors[0], u.version)
+				successors = successors[1:]
+				client.must("Validate", hold)
+				c[i].requireSees(hold)
+			})
+			require.Equal(t, id, c.awaitVoters(t), "a new cluster was founded")
+		})
+	}
+}
