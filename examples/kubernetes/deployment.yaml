@@ -73,17 +73,30 @@ spec:
     spec:
       terminationGracePeriodSeconds: 35 # preStop takes 5, and app.Serve may take about 25
       automountServiceAccountToken: false # discovery needs only DNS
-      topologySpreadConstraints: # a failed node or zone should take few voters; only preferences, so that one node is enough
+      # A failed node or zone should take few voters. These rules are only preferences, so that one node is enough.
+      # With matchLabelKeys, the old pods of a rolling update do not count. Otherwise one node often ends up with a quorum.
+      topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: app}
+          matchLabelKeys: [pod-template-hash]
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: app}
+          matchLabelKeys: [pod-template-hash]
+      affinity: # for nodes without a zone label, where the scheduler ignores both of the constraints above
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {app: app}
+                matchLabelKeys: [pod-template-hash]
       securityContext: # with the container's, this meets the Pod Security Standard "restricted"
         runAsNonRoot: true
         runAsUser: 10001

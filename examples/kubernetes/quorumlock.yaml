@@ -104,6 +104,14 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: app}
+      affinity: # for nodes without a zone label, where the scheduler ignores both of the constraints above
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {app: app}
       securityContext: # with the container's, this meets the Pod Security Standard "restricted"
         runAsNonRoot: true
         runAsUser: 10001

@@ -37,7 +37,7 @@ var foreignNames = map[string]bool{
 	// Kubernetes'
 	"ClusterIP": true, "ConfigMap": true, "NetworkPolicy": true, "PodDisruptionBudget": true, "PodTopologyLabelsAdmission": true,
 	"ReadWriteOncePod": true, "StatefulSet": true, "dnsNames": true, "podManagementPolicy": true, "preStop": true,
-	"securityContext": true, "topologySpreadConstraints": true, "volumeClaimTemplates": true,
+	"matchLabelKeys": true, "securityContext": true, "topologySpreadConstraints": true, "volumeClaimTemplates": true,
 	// Istio's
 	"terminationDrainDuration": true,
 	// a file that the tutorial's reader writes
