@@ -108,7 +108,7 @@ func (d *Dir) MarkBootPublished(ctx context.Context) error {
 
 func (d *Dir) writeBootHistory(published bool) error {
 	f := bootHistoryFile{Format: bootHistoryFormat, Boots: d.bootHistory.Boots, Published: published, CompleteFrom: d.bootHistory.CompleteFrom, Legacy: d.bootHistory.Legacy}
-	return writeChecksummed(d.file(bootHistoryName), &f, json.Marshal)
+	return d.writeChecksummed(d.file(bootHistoryName), &f, json.Marshal)
 }
 
 func (f *bootHistoryFile) formatAndChecksum() (format int, sum *string) { return f.Format, &f.Sum }
@@ -132,7 +132,7 @@ func decodeBootHistory(raw []byte) (bootHistoryFile, error) {
 const logStampName = "START"
 
 func (d *Dir) writeLogStamp(boot peer.Boot) error {
-	return dirError(peer.ReplaceFile(filepath.Join(d.EngineDir(), logStampName), fmt.Appendln(nil, boot.Epoch, boot.Incarnation)))
+	return dirError(d.replaceFile(filepath.Join(d.EngineDir(), logStampName), fmt.Appendln(nil, boot.Epoch, boot.Incarnation)))
 }
 
 // checkLogStamp returns ErrWiped, which covers any loss of acknowledged state, if the log is older than the rest of the
@@ -162,7 +162,7 @@ func (d *Dir) checkLogStamp(current peer.Boot) error {
 // immediately, even if no such peer is reachable. Safety does not depend on the note, since peers would reject the next
 // boot too.
 func (d *Dir) RecordRejection(why error) error {
-	return dirError(peer.ReplaceFile(d.file(rejectionName), []byte(why.Error()+"\n")))
+	return dirError(d.replaceFile(d.file(rejectionName), []byte(why.Error()+"\n")))
 }
 
 // checkNotRejectedByPeers returns an error if an earlier boot left a note with RecordRejection.

@@ -4,8 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"hash/crc32"
-
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
 // A checksummedFile is a pointer to a struct that is stored as JSON with a format version and a checksum. The checksum
@@ -42,11 +40,11 @@ func decodeChecksummed(raw []byte, f checksummedFile, wantFormat int, errMismatc
 	return nil
 }
 
-// writeChecksummed atomically and durably replaces the file at path with f.
-func writeChecksummed(path string, f checksummedFile, layout func(any) ([]byte, error)) error {
+// writeChecksummed atomically replaces the file at path with f.
+func (d *Dir) writeChecksummed(path string, f checksummedFile, layout func(any) ([]byte, error)) error {
 	raw, err := encodeChecksummed(f, layout)
 	if err == nil {
-		err = peer.ReplaceFile(path, raw)
+		err = d.replaceFile(path, raw)
 	}
 	return dirError(err)
 }

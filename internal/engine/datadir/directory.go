@@ -53,6 +53,7 @@ type Dir struct {
 
 	discovery  DiscoveryState // zero if there is no discovery file; guarded by mu
 	deployment raft.Deployment
+	isBuffered bool // see buffered.go; constant from Boot on
 
 	mu            sync.Mutex       // guards discovery; never held during a write
 	bootHistory   peer.BootHistory // the boots of this directory, including the current one
@@ -225,11 +226,7 @@ func (d *Dir) Boot() (*peer.Store, error) {
 	if err := d.recordBoot(); err != nil {
 		return nil, err
 	}
-	open := peer.OpenStore
-	if _, err := os.Stat(d.file(peerStoreName)); d.identity.State == stateBootstrapping && errors.Is(err, fs.ErrNotExist) {
-		open = peer.CreateStore
-	}
-	store, err := open(d.file(peerStoreName))
+	store, err := d.openPeerStore()
 	if errors.Is(err, peer.ErrStoreDamaged) {
 		return nil, d.damageError(err)
 	}
@@ -240,7 +237,7 @@ func (d *Dir) Boot() (*peer.Store, error) {
 		return store, nil
 	}
 	// Delete the leftovers of an interrupted first start, which never exchanged a message.
-	if err := errors.Join(os.RemoveAll(d.EngineDir()), peer.MakeDir(d.EngineDir(), syncDir)); err != nil {
+	if err := errors.Join(os.RemoveAll(d.EngineDir()), peer.MakeDir(d.EngineDir(), d.syncDir)); err != nil {
 		return nil, dirError(err)
 	}
 	if err := d.writeLogStamp(d.identity.boot()); err != nil {

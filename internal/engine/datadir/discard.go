@@ -29,7 +29,7 @@ func (d *Dir) discard() error {
 		return err
 	}
 	for _, name := range []string{dragonboatDirName, peerStoreName, bootHistoryName, rejectionName, manifestName} {
-		if err := errors.Join(os.RemoveAll(d.file(name)), syncDir(d.path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := errors.Join(os.RemoveAll(d.file(name)), d.syncDir(d.path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return dirError(err)
 		}
 	}

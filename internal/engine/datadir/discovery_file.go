@@ -92,7 +92,7 @@ func (d *Dir) RenewDiskID() error {
 
 // SetDiscovery replaces the discovery state. Discovery returns f only once it is durable.
 func (d *Dir) SetDiscovery(f DiscoveryState) error {
-	if err := writeChecksummed(d.file(discoveryName), &f, indentedJSON); err != nil {
+	if err := d.writeChecksummed(d.file(discoveryName), &f, indentedJSON); err != nil {
 		return err
 	}
 	d.mu.Lock()

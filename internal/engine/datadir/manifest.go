@@ -309,7 +309,7 @@ func (d *Dir) checkRestore(cfg Config) error {
 
 func (d *Dir) save() error {
 	identity := d.identity // a copy, since encoding writes to the checksum field
-	return writeChecksummed(d.file(manifestName), &identity, indentedJSON)
+	return d.writeChecksummed(d.file(manifestName), &identity, indentedJSON)
 }
 
 func (m *manifestFile) boot() peer.Boot { return peer.Boot{Epoch: m.Epoch, Incarnation: m.Incarnation} }

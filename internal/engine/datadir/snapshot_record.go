@@ -62,6 +62,7 @@ func (d *Dir) CheckEngine(files, disk vfs.FS) error {
 		return d.damageError(err)
 	}
 	defer func() { _ = log.Close() }() // opened read-only
+	d.isBuffered = log.WasWrittenBuffered()
 	if _, err := d.checkLogOwner(log); err != nil {
 		return d.damageError(err)
 	}

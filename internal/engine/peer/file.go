@@ -24,6 +24,24 @@ func ReplaceFile(path string, data []byte) error {
 	return SyncDir(dir)
 }
 
+// ReplaceBuffered is like ReplaceFile, but leaves the new contents in the page cache. They outlast the process, but
+// not a power loss or a failed writeback. See "The files beside a buffered log" in docs/design/storage.md.
+func ReplaceBuffered(path string, data []byte) error {
+	tmp, err := os.CreateTemp(filepath.Dir(path), TempPrefix+"*")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.Remove(tmp.Name()) }() // after an exchange, it has the old contents
+	_, err = tmp.Write(data)
+	if err = cmp.Or(err, tmp.Close()); err != nil {
+		return err
+	}
+	if exchangeFiles(tmp.Name(), path) {
+		return nil
+	}
+	return os.Rename(tmp.Name(), path)
+}
+
 // TempPrefix is the name prefix of ReplaceFile's temporary files, which a crash may leave behind.
 const TempPrefix = ".quorumlock-tmp-"
 

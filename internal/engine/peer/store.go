@@ -22,8 +22,10 @@ import (
 // (process starts) and addresses. Changes are written to its file before the connection that caused them carries any
 // message, so a vote or an acknowledgment only ever counts if it comes from a recorded disk.
 type Store struct {
-	// BeforeWrite, if set, is called at the start of each write, so that a test can make the write hang. Set it before
-	// the Store is shared.
+	// IsBuffered says that the replica's log is buffered, so that no write needs an fsync. Set it before the Store is shared.
+	IsBuffered bool
+	// BeforeWrite, if set, is called at the start of each write that needs an fsync, so that a test can make the fsync
+	// hang. Set it before the Store is shared.
 	BeforeWrite func()
 
 	path string
@@ -90,6 +92,13 @@ const storeFormat = 1
 // CreateStore creates an empty Store at path.
 func CreateStore(path string) (*Store, error) {
 	s := newStore(path)
+	return s, s.save(s.records, s.removed, s.Bindings())
+}
+
+// CreateBufferedStore is like CreateStore, for a Store with IsBuffered.
+func CreateBufferedStore(path string) (*Store, error) {
+	s := newStore(path)
+	s.IsBuffered = true
 	return s, s.save(s.records, s.removed, s.Bindings())
 }
 
@@ -438,8 +447,12 @@ func (s *Store) save(records map[uint64]peerState, removed map[uint64]bool, bind
 	if err != nil {
 		return err
 	}
+	raw = append(raw, '\n')
+	if s.IsBuffered {
+		return ReplaceBuffered(s.path, raw)
+	}
 	if s.BeforeWrite != nil {
 		s.BeforeWrite()
 	}
-	return ReplaceFile(s.path, append(raw, '\n'))
+	return ReplaceFile(s.path, raw)
 }

@@ -10,8 +10,8 @@ import (
 // shorter one would keep the disk busy, and a write can wait for a file system that is committing its journal.
 const syncDelay = time.Second
 
-// stallLimit is how long a sync may take before writes wait for it, as in a synced log. The replica's other files are still
-// synced, so a leader with a hanging disk could not add a member. It must stop its heartbeats, so that another is elected.
+// stallLimit is how long one fsync may take before writes wait for it, as in a synced log. Snapshots are still synced, so a
+// leader with a hanging disk could never trim its log. It must stop its heartbeats, so that another is elected.
 const stallLimit = 5 * time.Second
 
 // A backgroundSync syncs the segments of a buffered log, so that a failed writeback is noticed. It does not wake while
@@ -75,27 +75,32 @@ func (b *backgroundSync) run(ctx context.Context) error {
 		case <-b.requested: // this sync covers it
 		default:
 		}
-		if err := b.syncSegments(); err != nil {
+		if err := b.syncSegments(ctx); err != nil {
 			return err
 		}
 	}
 }
 
-// syncSegments syncs everything that was written before the call.
-func (b *backgroundSync) syncSegments() error {
+// syncSegments syncs everything that was written before the call, unless ctx ends first.
+func (b *backgroundSync) syncSegments(ctx context.Context) error {
 	s := b.store
 	started := time.Now()
-	defer b.blockWritesIfStalled()()
 	s.mu.RLock()
 	first := max(b.oldestUnsynced, s.segments[0].number)
 	last := s.activeSegment().number
 	s.mu.RUnlock()
 	for number := first; number <= last; number++ {
+		if ctx.Err() != nil {
+			return nil
+		}
 		seg := s.retainSegment(number)
 		if seg == nil { // it was retired meanwhile
 			continue
 		}
-		if err := errors.Join(seg.sync(), seg.release()); err != nil {
+		ended := b.blockWritesIfStalled()
+		err := errors.Join(seg.sync(), seg.release())
+		ended()
+		if err != nil {
 			return err
 		}
 	}

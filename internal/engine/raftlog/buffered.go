@@ -15,6 +15,13 @@ var errOtherCache = errors.New("the log was not synced, and its file system has 
 // isBuffered reports whether the Store saves records without waiting for a sync.
 func (s *Store) isBuffered() bool { return s.cacheID != 0 }
 
+// WasWrittenBuffered reports whether the log on disk is a buffered one. It also works after OpenReadOnly.
+func (s *Store) WasWrittenBuffered() bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.activeSegment().buffered
+}
+
 func (s *Store) presentCacheID() cacheID {
 	if s.nameCache == nil {
 		return 0

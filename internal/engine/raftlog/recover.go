@@ -159,7 +159,7 @@ func (s *Store) checkNewest(numbers []uint32) error {
 // removeLeftovers removes obsolete files that the previous process did not get to remove.
 func (s *Store) removeLeftovers(names []string) error {
 	// The directory entry of the segment that made them obsolete may not be durable yet.
-	if err := s.dirFile.Sync(); err != nil {
+	if err := s.syncDirAndParent(); err != nil {
 		return err
 	}
 	for _, name := range names {
@@ -170,7 +170,7 @@ func (s *Store) removeLeftovers(names []string) error {
 	return nil
 }
 
-// makeDir creates and opens the log directory, and syncs its parent.
+// makeDir creates and opens the log directory.
 func (s *Store) makeDir() (err error) {
 	if s.readOnly {
 		return nil
@@ -178,10 +178,19 @@ func (s *Store) makeDir() (err error) {
 	if err := s.fs.MkdirAll(s.dir, 0o755); err != nil {
 		return err
 	}
-	if s.dirFile, err = s.fs.OpenDir(s.dir); err != nil {
+	s.dirFile, err = s.fs.OpenDir(s.dir)
+	return err
+}
+
+// syncDirAndParent makes the log directory and its entries durable, unless the log is buffered.
+func (s *Store) syncDirAndParent() error {
+	if s.isBuffered() {
+		return nil
+	}
+	if err := s.syncParent(); err != nil {
 		return err
 	}
-	return s.syncParent()
+	return s.dirFile.Sync()
 }
 
 func (s *Store) syncParent() error {
