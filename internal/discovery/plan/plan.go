@@ -3,7 +3,6 @@ package plan
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/members"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
@@ -53,10 +52,7 @@ type Situation struct {
 
 // Classify marks the newcomers, and the member that must retire for its low ID. It precedes the other methods.
 func (s Situation) Classify() {
-	var oldest time.Duration
-	for _, m := range slices.Concat(s.Staying(), s.Candidates) {
-		oldest = max(oldest, m.Age+m.ReportAge)
-	}
+	oldest := slices.Concat(s.Staying(), s.Candidates).oldestAge()
 	s.Members.markNewcomers(oldest)
 	s.Candidates.markNewcomers(oldest)
 	first := &s.Members[0]

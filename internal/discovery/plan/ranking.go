@@ -65,6 +65,21 @@ func (all InstanceInfos) trusted() InstanceInfos {
 	return all.filter(func(m InstanceInfo) bool { return m.isProven() || m.Crashes == 0 })
 }
 
+// oldestAge returns the age beside which younger instances are newcomers. It leaves out an instance that is likelier to
+// crash than they are. That instance would otherwise get the only vote, because its age outlasts its crashes.
+func (all InstanceInfos) oldestAge() (oldest time.Duration) {
+	healthy := all.filter(func(m InstanceInfo) bool { return m.Crashes == 0 })
+	mostAreHealthy := 2*len(healthy) > len(all)
+	for _, m := range all {
+		isInCrashLoop := m.Crashes > 1
+		hasCrashedBesideHealthyMajority := m.Crashes > 0 && mostAreHealthy
+		if !isInCrashLoop && !hasCrashedBesideHealthyMajority {
+			oldest = max(oldest, m.Age+m.ReportAge)
+		}
+	}
+	return oldest
+}
+
 // markNewcomers marks the instances that are not proven beside one of the given age. The ratio makes equals of instances
 // that have started together. Each is judged as of its report, so that silence changes nothing.
 func (all InstanceInfos) markNewcomers(oldest time.Duration) {

@@ -33,7 +33,7 @@ type Report struct {
 	Leaving     bool `json:"leaving,omitempty"`     // the instance is shutting down
 	Hurried     bool `json:"hurried,omitempty"`     // its Shutdown is running out of time; release 21f55865 ignores this
 	Available   bool `json:"available,omitempty"`   // it would accept an invitation
-	CannotFound bool `json:"cannot_host,omitempty"` // it founds no cluster: it has Join, backs off after a failed replica, or defers to an older process
+	CannotFound bool `json:"cannot_host,omitempty"` // it founds no cluster: it has Join, backs off after a failed replica, or defers to another process
 
 	Cluster   *Cluster            `json:"cluster,omitempty"`   // the cluster that it follows
 	Replica   *ReplicaState       `json:"replica,omitempty"`   // its replica in that cluster

@@ -34,8 +34,8 @@ func cannotFound(s *state.State, now state.Time) bool {
 	return s.Join || now.Uptime < s.HostAfter || defersFounding(s, now)
 }
 
-// defersFounding reports whether this process leaves a founding to one that has run for longer. A cluster ends if
-// its founder crashes in the grace period, and without a volume only the uptime gives a crash loop away.
+// defersFounding reports whether this process leaves a founding to one that is less likely to crash. A cluster
+// ends if its founder crashes in the grace period. Without a volume, only the uptime gives a crash loop away.
 func defersFounding(s *state.State, now state.Time) bool {
 	// Every instance calls the addresses before the founder, so the founder must be among the first.
 	first := s.List.Addresses[:min(len(s.List.Addresses), plan.MaxReplicas)]
@@ -45,7 +45,13 @@ func defersFounding(s *state.State, now state.Time) bool {
 	for _, address := range first {
 		r := s.ReportFrom(now, address)
 		canFound := r != nil && !r.CannotFound && r.ChecksRivals() // a founder of release 6691710f lacks several safeguards
-		if canFound && s.Peers[address].Uptime(now)-now.Uptime > s.Times.Settle {
+		if !canFound {
+			continue
+		}
+		isOlder := s.Peers[address].Uptime(now)-now.Uptime > s.Times.Settle
+		hasCrashedLess := r.Crashes < s.RecentCrashes(now)
+		hasCrashedEqually := r.Crashes == s.RecentCrashes(now)
+		if hasCrashedLess || (hasCrashedEqually && isOlder) {
 			return true
 		}
 	}

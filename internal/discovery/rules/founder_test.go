@@ -15,6 +15,11 @@ func TestFounder(t *testing.T) {
 	check(t, host2IsOlder, func(in *instance) string { return Founder(in.State, in.now) }, []row[string]{
 		{"a new process defers to an older process", nil, addr(2)},
 		{"both have started together", func(in *instance) { in.from(2).Uptime = in.now.Uptime + times.Settle }, addr(1)},
+		{"the older process has crashed more often", func(in *instance) { in.from(2).Crashes = 1 }, addr(1)},
+		{"a process that has crashed defers to a newer process", func(in *instance) {
+			in.Crashes = 1
+			in.from(2).Uptime = 0
+		}, addr(2)},
 		{"it has run for long enough", func(in *instance) { in.wait(timing.ProvenAge) }, addr(1)},
 		{"the older process cannot found", func(in *instance) { in.from(2).CannotFound = true }, addr(1)},
 		{"the older process is of release 6691710f", func(in *instance) { in.from(2).Clock = 0 }, addr(1)},
