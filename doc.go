@@ -75,8 +75,8 @@
 // A lock has at most one exclusive holder, and its fencing tokens only grow. The README lists all [the guarantees], and
 // the reference lists [their exceptions].
 //
-// With Options.Discover, the guarantees depend on DNS. It must list every instance from before the instance starts
-// until its process has exited, and a cached result must be at most 30 s old. Otherwise a network partition can cause a
+// With Options.Discover, the guarantees depend on DNS. Once DNS lists an instance, it must do so until the
+// instance's process has exited, and a cached result must be at most 30 s old. Otherwise a network partition can cause a
 // split brain: a second cluster starts, and issues higher tokens than the first.
 //
 // # Fencing

@@ -91,9 +91,9 @@ type Options struct {
 	// votes. If a majority of the voters is lost for good, all locks are lost, and the instances bootstrap a new
 	// cluster. A new cluster waits for SessionTTL, and at least 10 s, before it grants a lock.
 	//
-	// The discovery list must include every instance, ready or not, from before it starts until its process has exited.
-	// Otherwise a second cluster can start, and a lock can have two holders. The list may still include instances that
-	// have exited, and may come from a cache that is up to 30 s old.
+	// Once the discovery list includes an instance, it must do so until that process has exited, whether the instance is
+	// ready or not. Otherwise a second cluster can start, and a lock can have two holders. A new instance waits until it
+	// is listed. The list may still include instances that have exited, and may come from a cache that is up to 30 s old.
 	//
 	// If you write your own function, return an error rather than an older list, and return when the context is
 	// canceled. The function is called about every two seconds, one call at a time. If it returns an error that matches

@@ -18,7 +18,8 @@
 //
 // For the choice of voters, an instance's age is the longest time that a process has run on its directory since the last
 // Shutdown. The instance is proven if that is a minute, or two thirds of the oldest instance's age. Otherwise it is a
-// newcomer, which may be about to crash. A member's age in a founding is different: it counts from the start of its process.
+// newcomer, which may be about to crash. A member's age in a founding is different: it counts from the first answer that
+// named the member.
 //
 // A restarted process resumes the replica in its directory. The gap is the time since that replica last ran, and a witness
 // is an instance that has followed its cluster throughout.
