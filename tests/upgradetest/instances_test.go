@@ -150,7 +150,11 @@ func testMixedFounding(t *testing.T, founder, other *release) {
 	require.Error(t, survivor.call("Remaining", hold, nil), "two holders")
 	require.Greater(t, next.Token, hold.Token)
 	require.NotEqual(t, first, c.awaitVoters(t))
-	require.Regexp(t, "bootstrapping a new cluster|founding a cluster", string(c[0].child.ReadLog())) // releases log the second text
+	secondFounder := c[0]
+	if founder == afb84e41 || other == afb84e41 {
+		secondFounder = survivor // if both versions know that rule, a process in its first minute defers to an older one
+	}
+	require.Regexp(t, "bootstrapping a new cluster|founding a cluster", string(secondFounder.child.ReadLog())) // 6691710f logs the second text
 	survivor.must("Ready", none)
 	survivor.requireSees(next)
 	state.check(t, survivor.process)
