@@ -113,7 +113,7 @@ func IsAuthError(err error) bool {
 
 // MayLackTLS reports whether the other end has closed the connection during the TLS handshake. Replicas of earlier
 // releases do that if they have no TLS, and so do instances of release 6691710f.
-func MayLackTLS(err error) bool { return errors.Is(err, errPeerMayLackTLS) && !isTimeout(err) }
+func MayLackTLS(err error) bool { return errors.Is(err, errPeerMayLackTLS) }
 
 // A refusedDialer is an inbound connection that ended with a Mismatch.
 type refusedDialer struct {

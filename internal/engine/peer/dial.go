@@ -113,7 +113,7 @@ func exchangeFrames(conn net.Conn, kind Kind, request []byte) (Kind, []byte, err
 	if kind == kindReject && demandsSecret(response) {
 		return 0, nil, SecretsOnlyThere
 	}
-	return kind, response, wrapRemoteAlert(cmp.Or(err, writeErr))
+	return kind, response, wrapTimeout(wrapRemoteAlert(cmp.Or(err, writeErr)))
 }
 
 // trackOutbound registers c, so that Close and Disconnect close it. It returns false if the Transport is closed.

@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 )
@@ -12,6 +13,15 @@ var probeHello = string(make([]byte, 16))
 
 // errProbed replaces the rejection of probeHello in the log, where it would look like a replica of an unknown release.
 var errProbed = errors.New("an instance with Discover has checked whether this address responds")
+
+// wrapTimeout explains the timeout of a handshake, and returns other errors unchanged. The kernel of a frozen process
+// still accepts connections.
+func wrapTimeout(err error) error {
+	if isTimeout(err) {
+		return fmt.Errorf("the connection is open, but the process does not respond: %w", err)
+	}
+	return err
+}
 
 // IsSilent reports whether no process of this library responds at addr, where DialInstance has failed with dialErr.
 //

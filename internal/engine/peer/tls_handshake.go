@@ -137,6 +137,8 @@ func (a Auth) acceptTLS(ctx context.Context, raw net.Conn) (net.Conn, error) {
 		return conn, nil
 	case mismatch != 0:
 		return nil, mismatch
+	case MayLackTLS(classifyTLSError(err)): // the dialer does use TLS. It has given up, perhaps while this process was frozen
+		return nil, err
 	default:
 		return nil, classifyTLSError(err)
 	}
@@ -190,12 +192,15 @@ type mutedConn struct{ net.Conn }
 func (mutedConn) Write(b []byte) (int, error) { return len(b), nil }
 
 // classifyTLSError wraps handshake failures that need an operator's attention in errTLSAuth, to distinguish them from
-// dropped connections.
+// dropped connections. A timeout says nothing about credentials: a process with other credentials, or with none, responds
+// or closes the connection.
 func classifyTLSError(err error) error {
 	switch {
 	case errors.Is(wrapRemoteAlert(err), errTLSAuth):
 		return wrapRemoteAlert(err)
-	case errors.As(err, new(net.Error)), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, context.Canceled):
+	case isTimeout(err), errors.Is(err, context.Canceled):
+		return wrapTimeout(err)
+	case errors.As(err, new(net.Error)), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return fmt.Errorf("%w: %w", errPeerMayLackTLS, err)
 	}
 	return fmt.Errorf("%w: %w", errTLSAuth, err)
