@@ -132,6 +132,7 @@ const (
 //     connected to.
 //   - Sessions, Holds and Waits count this process's sessions, holds and pending acquires.
 //   - ClusterID identifies the cluster, Voters has the voters' addresses, and Groups describes each Raft group.
+//   - QuorumOnOneMachine reports that one machine hosts a quorum of three or more voters.
 //   - Unreachable lists recent connection failures, and MemberChanges lists recent membership changes.
 //   - Level is the cluster's feature level, and MaxLevel is the highest level that this version supports.
 //   - PeerAuthentication says what a peer must have to connect, such as "secret" or "none".

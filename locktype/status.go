@@ -20,7 +20,7 @@ type Status struct {
 	Sessions  int               // sessions of this process
 	Holds     int               // holds of this process that the cluster has not freed yet; a hold that spans Raft groups counts in each
 	Waits     int               // pending acquires of this process, counted the same way
-	// Warnings describes conditions that need attention: missing voters, a zone whose loss would lose the quorum,
+	// Warnings describes conditions that need attention: missing voters, a zone or machine whose loss would lose the quorum,
 	// ElectionTimeout differing between replicas, a scheduled job that cannot run because a wrong clock put its last
 	// run in the future, CPU starvation, a slow disk, a rejected process of another cluster, a slow snapshot
 	// transfer, or an election that this process has left because its function or health check failed.
@@ -65,6 +65,9 @@ type Status struct {
 	// its backups. It is always empty on a remote client. On a replica it is empty until the replica has applied it from the
 	// log. A cluster has no ID while some of its replicas run a release that is too old.
 	ClusterID string
+	// QuorumOnOneMachine reports that one machine hosts a quorum of three or more voters, which Warnings then names. It is
+	// only detected with Options.Discover, and not for voters at loopback addresses.
+	QuorumOnOneMachine bool
 
 	// Deprecated: Use Groups[0].
 	Leader, Term, Applied uint64

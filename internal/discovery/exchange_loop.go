@@ -14,6 +14,7 @@ func (in *Instance) exchangeLoop() {
 	clock := waitLog{level: slog.LevelWarn}
 	shortfall := waitLog{level: slog.LevelWarn}
 	var alone aloneLog
+	var machine machineLog
 	for interval := in.times.Round; in.sleepAtLeast(in.times.MinPause, interval, in.wake); {
 		in.mu.Lock()
 		in.checkPauseLocked()
@@ -35,6 +36,7 @@ func (in *Instance) exchangeLoop() {
 		rivalWarning := in.rivalWarningLocked()
 		clockWarning := in.clocks.warning(in.state.Address())
 		shortfallWarning := in.shortfallWarningLocked()
+		machineWarning := in.machineWarningLocked()
 		resumeObstacle := rules.ResumeObstacle(in.state, in.now())
 		if in.logsOutage { // "nothing can be locked" gives the same reason
 			reason = ""
@@ -48,6 +50,7 @@ func (in *Instance) exchangeLoop() {
 		rival.update(in, "the discovery list leads to another cluster", rivalWarning)
 		clock.update(in, "the clocks of the instances differ", clockWarning)
 		shortfall.update(in, "the cluster has too few voters", shortfallWarning)
+		machine.update(in, machineWarning)
 	}
 }
 

@@ -86,6 +86,7 @@ func (in *Instance) addPlacement(s *report.Summary) {
 	defer in.mu.Unlock()
 	in.updateVoteWaitsLocked()
 	s.Shortfall = in.findShortfallLocked()
+	s.OnOneMachine = in.findQuorumOnOneMachineLocked()
 }
 
 // findShortfallLocked returns nil unless the cluster has too few voters for a reason other than an ordinary update.

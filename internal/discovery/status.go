@@ -74,6 +74,10 @@ func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) hea
 	if in.isAloneLocked() {
 		s.Warnings = append(s.Warnings, aloneWarning)
 	}
+	if warning := in.machineWarningLocked(); warning != "" {
+		s.QuorumOnOneMachine = true
+		s.Warnings = append(s.Warnings, warning)
+	}
 	if level := in.state.Observed.Level(); level > in.MaxLevel {
 		s.Warnings = append(s.Warnings, health.Message{
 			Problem: "this instance cannot host a replica",

@@ -23,7 +23,8 @@ type Summary struct {
 	SlotToken fencing.Token `json:"slot_token,omitzero"`
 
 	// Releases up to afb84e41 omit what follows.
-	Shortfall *health.Shortfall `json:"shortfall,omitempty"` // nil if the cluster has enough voters
+	Shortfall    *health.Shortfall `json:"shortfall,omitempty"`      // nil if the cluster has enough voters
+	OnOneMachine []uint64          `json:"on_one_machine,omitempty"` // the voters that share a machine, if they are a quorum
 }
 
 // HealthWithErrors returns a copy of the health, with its errors.
