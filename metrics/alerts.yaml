@@ -67,6 +67,37 @@ groups:
         annotations:
           summary: A replica of {{ $labels.job }} is missing
           description: "{{ $value }} voters are reachable. Locks go on, with less to spare."
+      - alert: QuorumlockTooFewVoters
+        # With Discover, a voter that has failed is removed, so the two alerts above see no missing voter. A pod in a crash
+        # loop votes now and then, which would reset a `for`. So this asks for five of the last ten minutes.
+        #
+        # The second part is for releases up to afb84e41, which do not export voters_wanted. It counts the instances that
+        # have been ready for long enough to vote, and whose release can host a replica. Two more of them allow two more voters.
+        expr: |
+          count_over_time((
+            count by (job) (quorumlock_voters_wanted > quorumlock_voters)
+            or
+            (max by (job) (quorumlock_voters) < 5) + 2 <= count by (job) (
+              quorumlock_ready == 1
+                and quorumlock_ready offset 2m == 1
+                and quorumlock_founded_timestamp_seconds
+                unless quorumlock_max_level < on (job) group_left max by (job) (quorumlock_level)
+            )
+          )[10m:30s]) >= 10
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} has fewer voters than its instances allow"
+          description: An instance has a failed disk, hangs or keeps crashing, so the cluster survives fewer failures. `quorumlock status` names it, and gives the next step. The alert ends about five minutes after the repair.
+      - alert: QuorumlockQuorumOnOneMachine
+        # In a rolling update, a new instance may vote beside an old one on the same machine for a while.
+        expr: max by (job) (quorumlock_quorum_on_one_machine) == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: One machine hosts a quorum of the voters of {{ $labels.job }}
+          description: Locking stops if that machine fails. `quorumlock status` names the voters. Spread the instances over at least three machines.
       - alert: QuorumlockReplicaNotReady
         expr: quorumlock_ready == 0 or quorumlock_failed == 1
         for: 5m

@@ -239,6 +239,10 @@ var unlabeledMetrics = []unlabeledMetric{
 	gauge("failed", "1 if this node has stopped permanently.", func(r *sample) float64 { return boolToFloat(r.Err != nil) }),
 	omitOnClients(gauge("voters", "Voting replicas; with several groups, those of the first.", func(r *sample) float64 { return float64(r.Health.Voters) })),
 	omitOnClients(gauge("voters_reachable", "Voting replicas that are reachable.", func(r *sample) float64 { return float64(r.Health.Reachable) })),
+	omitOnClients(gauge("voters_wanted", "Voters that the cluster should have. With Options.Discover it exceeds voters while instances have failed, or have long been without a vote.",
+		func(r *sample) float64 { return float64(r.Health.WantedVoters) })),
+	omitOnClients(gauge("quorum_on_one_machine", "1 if one machine hosts a quorum of three or more voters. Only detected with Options.Discover.",
+		func(r *sample) float64 { return boolToFloat(r.QuorumOnOneMachine) })),
 
 	gauge("level", "Feature level (format version of the Raft log) that the cluster uses.", func(r *sample) float64 { return float64(r.Level) }),
 	gauge("max_level", "Highest feature level that this version supports.", func(r *sample) float64 { return float64(r.MaxLevel) }),

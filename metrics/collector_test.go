@@ -255,7 +255,7 @@ func TestCollectorShowsNoNameUnlessAsked(t *testing.T) {
 			require.NotContains(t, f.String(), "secret-")
 			series += len(f.GetMetric())
 		}
-		require.Less(t, series, 75, "however many names there are")
+		require.Less(t, series, 77, "however many names there are")
 	})
 }
 

@@ -139,13 +139,18 @@ func (m *monitor) requireFiring(want ...string) {
 // Exactly the given alerts must have fired since the start, and none may still do so.
 func (m *monitor) requireResolved(want ...string) {
 	m.t.Helper()
-	for range 61 * time.Minute / scrapeInterval {
-		m.server.now = m.server.now.Add(scrapeInterval)
-		m.server.fill(func(last float64) float64 { return last })
-	}
+	m.repeatLastScrape(61 * time.Minute)
 	fired, firing := m.server.evaluate(m.t)
 	require.ElementsMatch(m.t, want, fired)
 	require.Empty(m.t, firing)
+}
+
+// repeatLastScrape lets time pass for the server alone. The cluster must not be scraped afterwards.
+func (m *monitor) repeatLastScrape(d time.Duration) {
+	for range d / scrapeInterval {
+		m.server.now = m.server.now.Add(scrapeInterval)
+		m.server.fill(func(last float64) float64 { return last })
+	}
 }
 
 // fill adds a sample to each series that lacks one for the present scrape, and is not stale.

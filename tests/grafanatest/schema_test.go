@@ -176,14 +176,14 @@ func TestSchemaRefuses(t *testing.T) {
 		{`"schemaVersion": 39`, `"schemaVersion": "39"`, "schemaVersion"},
 		{`"multi": true`, `"multi": "true"`, "templating.list[1].multi"},
 		{`"type": "stat"`, `"type": "stat", "span": 4`, "panels[0]"},
-		{`"w": 4`, `"w": "4"`, "panels[0].gridPos.w"},
+		{`"w": 3`, `"w": "3"`, "panels[0].gridPos.w"},
 		{`"expr"`, `"expression"`, "panels[0].targets[0]"},
 		{`"refId": "A"`, `"refId": 1`, "panels[0].targets[0].refId"},
 		{`"unit": "short"`, `"units": "short"`, "panels[0].fieldConfig: defaults"},
 		{`"color": "red"`, `"colour": "red"`, "panels[0].fieldConfig: defaults.thresholds.steps"},
 		{`"graphMode"`, `"graphmode"`, "panels[0].options"},
-		{`"showLegend": true`, `"showLegend": 1`, "panels[6].options.legend.showLegend"},
-		{`"calcs": []`, `"calcs": [], "sort": 1`, "panels[6].options.legend"},
+		{`"showLegend": true`, `"showLegend": 1`, "panels[8].options.legend.showLegend"},
+		{`"calcs": []`, `"calcs": [], "sort": 1`, "panels[8].options.legend"},
 	} {
 		require.Contains(t, string(raw), c.here)
 		err := strict([]byte(strings.Replace(string(raw), c.here, c.wrong, 1)))
