@@ -24,10 +24,11 @@ type leadership struct {
 	since        time.Duration
 	leavingSince map[uint64]time.Duration // by member
 	promotedAt   map[uint64]time.Duration // by non-voter, when its promotion was first tried or found incomplete
-	settledAt    time.Duration            // when the situation was last settled
-	timeout      raft.Timeout             // of one round
-	lastRemoval  plan.Step                // gives the log the reason, once the member is gone
-	failing      waitLog                  // runs while steps fail
+	catchUps     catchUpWatch
+	settledAt    time.Duration // when the situation was last settled
+	timeout      raft.Timeout  // of one round
+	lastRemoval  plan.Step     // gives the log the reason, once the member is gone
+	failing      waitLog       // runs while steps fail
 }
 
 // planLoop changes the members whenever this instance's replica leads.
@@ -43,6 +44,7 @@ func (in *Instance) planLoop() {
 			l = nil
 		case l == nil || l.hosted != h:
 			l = &leadership{in: in, hosted: h, replica: h.node, since: in.Uptime(), settledAt: in.Uptime()}
+			l.catchUps = catchUpWatch{leader: h.ID, patience: in.times.Stuck}
 		}
 		in.mu.Unlock()
 		interval = in.times.Unit
@@ -81,6 +83,7 @@ func (l *leadership) round() time.Duration {
 		}
 		l.logFailure(step, err)
 	}
+	l.cancelInterruptedInvitations(ctx, memberships) // also after a failed step, since their records can block an invitation
 	if err != nil {
 		return in.times.Round
 	}
@@ -194,4 +197,19 @@ func (l *leadership) invite(ctx context.Context, address string) error {
 	}
 	_, err = l.in.call(ctx, address, report.Message{Invitation: inv})
 	return err
+}
+
+// cancelInterruptedInvitations makes the replicas forget the addresses that were announced for IDs which never became
+// members. If there are many, it leaves some to later rounds, since a step may have become due.
+func (l *leadership) cancelInterruptedInvitations(ctx context.Context, memberships []raft.Membership) {
+	in := l.in
+	roster := l.replica.Roster()
+	start := in.Uptime()
+	for _, id := range roster.NeverAdded(memberships) {
+		err := roster.RemoveNeverAdded(ctx, id)
+		in.Log.Debug("canceling an interrupted invitation", "replica", id, "err", err)
+		if err != nil || in.Uptime()-start >= in.times.Unit {
+			return
+		}
+	}
 }

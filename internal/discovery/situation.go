@@ -61,8 +61,12 @@ func (l *leadership) addMembersLocked(s *plan.Situation, memberships []raft.Memb
 				info.Silent = true
 			}
 		}
+		if !info.CaughtUp && l.isStuckLocked(m) {
+			info.Silent = true
+		}
 		s.Members = append(s.Members, info)
 	}
+	l.catchUps.forgetFormer(in.state.Cluster(), in.state.List.Has)
 	l.leavingSince = leavingSince
 	l.promotedAt = promotedAt
 
@@ -70,6 +74,23 @@ func (l *leadership) addMembersLocked(s *plan.Situation, memberships []raft.Memb
 	for id := range memberships[0].Removed {
 		s.HighestID = max(s.HighestID, id)
 	}
+}
+
+// isStuckLocked reports whether a non-voter has stopped catching up before it was ever ready.
+func (l *leadership) isStuckLocked(m report.Member) bool {
+	in := l.in
+	var replica *report.ReplicaState
+	if r := in.reportFromLocked(m.Address); r != nil && r.Hosts(in.state.Cluster(), m.ID) {
+		replica = r.Replica
+	}
+	if replica != nil && replica.Ready { // describeLocked watches it from then on
+		return false
+	}
+	isStuck, isNews := l.catchUps.observe(in.Uptime(), m, replica)
+	if isNews {
+		in.Log.Warn("a new replica does not catch up: removing it, so that its instance can join again", "replica", m.ID, "address", m.Address)
+	}
+	return isStuck
 }
 
 // addCandidatesLocked describes in s the instances that could host a replica, and whether there may be more in a moment.

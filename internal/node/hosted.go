@@ -41,7 +41,11 @@ func openHosted(c Config, cfg discovery.ReplicaConfig, open Opener) (discovery.R
 
 func (h *hostedReplica) RaftState() report.RaftState {
 	m := h.local.Manager
-	return report.RaftState{Ready: m.IsReady(), Quorum: m.AllGroupsInContact(), Leader: h.Leader(), Voters: maps.Clone(h.local.Engine(shard.FirstGroup).Members())}
+	state := report.RaftState{Ready: m.IsReady(), Quorum: m.AllGroupsInContact(), Leader: h.Leader(), Voters: maps.Clone(h.local.Engine(shard.FirstGroup).Members())}
+	if !state.Ready {
+		state.Progress = h.local.Lag().Progress
+	}
+	return state
 }
 
 func (h *hostedReplica) Status() (locktype.Status, health.Report) { return h.node.roleStatus() }

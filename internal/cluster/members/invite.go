@@ -3,6 +3,7 @@ package members
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -48,6 +49,32 @@ func (ro *Roster) AddUnderNewID(ctx context.Context, address string, diskID [16]
 		}
 		op.setWaitingFor(id, "to be added")
 		return &raft.Change{Kind: raft.AddMember, Replica: id}, m.Member(id) != nil, nil
+	})
+}
+
+// NeverAdded returns the IDs that this replica has a record of, but that are no members and were not removed from every
+// group. An interrupted AddUnderNewID leaves such a record, which every replica would dial and pass on forever.
+func (ro *Roster) NeverAdded(memberships []raft.Membership) (ids []uint64) {
+	members := memberIDs(memberships)
+	for _, id := range slices.Sorted(maps.Keys(ro.local.Host().Observe().Addresses)) {
+		isRemoved := !slices.ContainsFunc(memberships, func(m raft.Membership) bool { return !m.Removed[id] })
+		if !isRemoved && !slices.Contains(members, id) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// RemoveNeverAdded removes an ID from every group, unless it has become a member. Each replica then deletes its record,
+// as after any removal. See "An interrupted invitation" in docs/design/membership.md.
+func (ro *Roster) RemoveNeverAdded(ctx context.Context, id uint64) error {
+	op := ro.newOperation()
+	return op.runAll(ctx, func(_ *memberGroup, m raft.Membership) (_ *raft.Change, done bool, _ error) {
+		if m.Member(id) != nil {
+			return nil, false, fmt.Errorf("replica %d has been added meanwhile", id)
+		}
+		op.setWaitingFor(id, "to be removed")
+		return &raft.Change{Kind: raft.RemoveMember, Replica: id}, m.Removed[id], nil
 	})
 }
 

@@ -128,6 +128,10 @@ type RaftState struct {
 	Quorum bool              `json:"quorum,omitempty"` // every group has a leader that it is in contact with
 	Leader uint64            `json:"leader,omitempty"` // of the first group
 	Voters map[uint64]string `json:"voters,omitempty"` // of the first group, with their addresses
+
+	// Progress changes while the replica catches up. It is 0 before the replica has opened, and once it is ready. Releases up
+	// to afb84e41 omit it.
+	Progress uint64 `json:"progress,omitempty"`
 }
 
 // A Sighting says how long a member has been listed, and which answer of Discover the member has got.

@@ -140,6 +140,8 @@ type Lag struct {
 	PendingWrite   time.Duration
 	AwaitsSnapshot bool                   // this replica has been waiting for a snapshot for several election timeouts
 	Delays         map[uint64]DelayReport // the latest report of each replica; older releases send none
+	// Progress rises while this replica receives a snapshot, loads one or applies entries. It is never 0.
+	Progress uint64
 }
 
 // A Contact describes the last contact with a replica.

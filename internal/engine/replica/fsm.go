@@ -24,7 +24,8 @@ type fsm struct {
 
 	guard *diskGuard // nil unless the replica is disposable
 
-	growth logGrowth // counts applied entries, to trigger snapshots
+	growth  logGrowth       // counts applied entries, to trigger snapshots
+	catchUp *catchUpCounter // shared by the replica's groups
 
 	mu          sync.Mutex // held during calls to machine, except while a snapshot is written
 	closed      bool
@@ -65,6 +66,7 @@ func (f *fsm) Update(entries []dragonboat.Entry) ([]dragonboat.Entry, error) {
 	}
 	f.onApplied(f.proposalIDs)
 	f.growth.add(last, bytes)
+	f.catchUp.advance()
 	clear(f.entries) // dragonboat reuses the command buffers
 	return entries, nil
 }
@@ -148,7 +150,7 @@ func (f *fsm) RecoverFromSnapshot(r io.Reader, _ []dragonboat.SnapshotFile, stop
 	if f.closed {
 		return dragonboat.ErrSnapshotStopped
 	}
-	err := f.machine.Restore(f.snapshotIndex(), r, stop)
+	err := f.machine.Restore(f.snapshotIndex(), countedReader{r, f.catchUp}, stop)
 	if err == nil {
 		err = f.bindNewDiskIDs()
 	}

@@ -30,7 +30,12 @@ func (r *Replica) Observe() raft.Observation {
 // Lag implements raft.Host.
 func (r *Replica) Lag() raft.Lag {
 	pending := max(r.transport.logStore.PendingWrite(), r.registry.store.PendingWrite(), r.dir.PendingWrite())
-	return raft.Lag{PendingWrite: pending, AwaitsSnapshot: r.transport.snapshotNotices.keepArriving(r.electionTimeout), Delays: r.delays.all()}
+	return raft.Lag{
+		PendingWrite:   pending,
+		AwaitsSnapshot: r.transport.snapshotNotices.keepArriving(r.electionTimeout),
+		Delays:         r.delays.all(),
+		Progress:       r.catchUp.progress(),
+	}
 }
 
 func (r *Replica) addresses() map[uint64]string {

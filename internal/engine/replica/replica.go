@@ -44,6 +44,7 @@ type Replica struct {
 
 	forwarder *forwarder   // sends proposals to the leader, and tracks them until they are applied
 	delays    delayTracker // the latencies that the replicas report
+	catchUp   catchUpCounter
 
 	slackFunc func(wakeups int) time.Duration // Config.SchedulingSlack: extra time for timeouts under CPU starvation
 
@@ -145,7 +146,7 @@ func newReplica(cfg Config, dir *datadir.Dir, machines []raft.StateMachine, ev r
 		s.reads = newReadQueue(len(machines), s.readIndex, s.readOverdue)
 		s.batcher.propose, s.batcher.isPaced = s.proposeBatch, cfg.IsPaced
 		s.fsm = &fsm{machine: machines[i], reporter: r.reporter, onCommitted: s.batcher.onCommitted, onApplied: r.forwarder.notifyApplied, bindDiskIDs: r.bindDiskIDs,
-			guard: r.guard, snapshotIndex: s.SnapshotIndex, growth: logGrowth{snapshotBytes: snapshotBytes(cfg, s.id), snapshotEntries: snapshotEntries(cfg, s.id), wake: r.logGrew}}
+			catchUp: &r.catchUp, guard: r.guard, snapshotIndex: s.SnapshotIndex, growth: logGrowth{snapshotBytes: snapshotBytes(cfg, s.id), snapshotEntries: snapshotEntries(cfg, s.id), wake: r.logGrew}}
 		r.shards = append(r.shards, s)
 	}
 	return r
