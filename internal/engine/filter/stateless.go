@@ -10,7 +10,8 @@ import (
 // the batch if ctx ends first.
 //
 // Dragonboat sends these messages before it writes the log. An only voter has by then elected itself and committed the
-// entries, so a non-voter would apply what a crash can still undo. A leader of several voters never waits here.
+// entries, so a non-voter would apply what a crash can still undo. A leader of several voters waits here only for the
+// commit index of a membership change. A voter that learns of its removal stops, so a restart must not undo that removal.
 func (c *Chain) awaitDurable(ctx context.Context) Func {
 	return func(messages []raftpb.Message) []raftpb.Message {
 		for i := range messages {

@@ -26,7 +26,11 @@
 // The commit index need not be durable. It says what a quorum is known to have stored, and a replica that forgets it
 // learns it again from the leader, or recomputes it as the leader. (Ongaro's thesis lists it as volatile state: figure
 // 3.1 and section 3.8.) So an update of the commit index alone is kept in memory and not written, and every record
-// includes the latest commit index of each Raft group that it covers. The consequences are:
+// includes the latest commit index of each Raft group that it covers.
+//
+// The exception is a commit index that may commit a membership change. The engine uses the former voters until it knows
+// that the change is committed, and those may no longer be able to elect a leader. So every advance of the commit index
+// is written until it covers the log's last membership change. The consequences are:
 //
 //   - Each durable term, vote or entry is stored with the commit index known at that time. A replica restarts as if it
 //     had never received the later messages that only advanced its commit index. Raft tolerates lost messages anyway.

@@ -12,7 +12,7 @@ import (
 )
 
 // SaveRaftState implements raftio.ILogDB. It persists the updates of all shards (dragonboat's term for Raft groups)
-// atomically. Updates that only advance a commit index are not written.
+// atomically. An update that only advances a commit index is not written, unless it may commit a membership change.
 func (s *Store) SaveRaftState(updates []raftpb.Update, _ uint64) error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
@@ -37,6 +37,9 @@ func (s *Store) SaveRaftState(updates []raftpb.Update, _ uint64) error {
 		return nil
 	}
 	err := s.append(s.changes)
+	if err == nil {
+		s.noteConfigChanges(updates)
+	}
 	clear(s.changes) // release the references to the entries
 	return err
 }
@@ -92,8 +95,8 @@ func (s *Store) buildChange(c *change, u *raftpb.Update) error {
 	return nil
 }
 
-// putState sets the hard state of c, and marks it for writing if necessary. The package comment explains why a commit
-// index alone need not be written, and why it must not fall behind the snapshot.
+// putState sets the hard state of c, and marks it for writing if necessary. The package comment explains when a commit
+// index alone must be written, and why it must not fall behind the snapshot.
 func (s *Store) putState(c *change, n *node, state raftpb.State) {
 	c.state = state
 	if raftpb.IsEmptyState(state) {
@@ -104,7 +107,7 @@ func (s *Store) putState(c *change, n *node, state raftpb.State) {
 	}
 	c.state.Commit = max(c.state.Commit, n.snapshot.index, c.snapshot.index)
 	termAndVoteSaved := c.state.Term == n.savedState.Term && c.state.Vote == n.savedState.Vote && !raftpb.IsEmptyState(n.savedState)
-	if c.fields == 0 && termAndVoteSaved {
+	if c.fields == 0 && termAndVoteSaved && n.hasSavedConfigCommits(c.state.Commit) {
 		return
 	}
 	if c.state != n.savedState {

@@ -23,6 +23,9 @@ type node struct {
 	snapshot   snapshot
 	applied    atomic.Uint64 // last applied index that the Raft engine reported; not persisted
 
+	// configChangesEnd is an index after which the log has no membership change. It may be higher than the last one's.
+	configChangesEnd uint64
+
 	// logRange is the index range of the stored entries, or zero if the replica never had any. Entry i is at
 	// locations[i-logRange.first].
 	logRange  indexRange

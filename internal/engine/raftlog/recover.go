@@ -93,6 +93,7 @@ func (s *Store) open() error {
 		if k, missing := n.firstMissing(); missing {
 			return fmt.Errorf("%w: entry %d of shard %d, replica %d is missing", errDamaged, k, id.ShardID, id.ReplicaID)
 		}
+		n.configChangesEnd = n.logRange.last // replay does not decode the entries
 	}
 	if s.readOnly {
 		return nil

@@ -42,6 +42,10 @@ func (s *shard) Membership(ctx context.Context) (raft.Membership, error) {
 		if all, err = r.host.SyncGetShardMembership(read, s.id); err != nil {
 			return fmt.Errorf("%w: %w", raft.ErrOutcomeUnknown, err)
 		}
+		// Dragonboat may apply a change before it writes the commit index, and the caller may stop a removed voter.
+		if !r.transport.logStore.AwaitConfigCommits(read, s.id, r.id, all.ConfigChangeID) {
+			return fmt.Errorf("%w: %w", raft.ErrOutcomeUnknown, read.Err())
+		}
 		return nil
 	})
 	if err != nil {

@@ -1,0 +1,41 @@
+package raftlog
+
+import (
+	"context"
+
+	"github.com/lni/dragonboat/v4/raftio"
+	"github.com/lni/dragonboat/v4/raftpb"
+)
+
+// This file tracks which commit indexes must be written. See "The commit index" in docs/design/storage.md.
+
+// noteConfigChanges looks for membership changes in updates that were just saved. The caller must hold s.writeMu.
+func (s *Store) noteConfigChanges(updates []raftpb.Update) {
+	for i := range updates {
+		u := &updates[i]
+		for j := range u.EntriesToSave {
+			if e := &u.EntriesToSave[j]; e.IsConfigChange() {
+				s.mu.Lock()
+				s.node(raftio.NodeInfo{ShardID: u.ShardID, ReplicaID: u.ReplicaID}).configChangesEnd = e.Index
+				s.mu.Unlock()
+			}
+		}
+	}
+}
+
+// hasSavedConfigCommits reports whether the written commit index covers every membership change up to index.
+func (n *node) hasSavedConfigCommits(index uint64) bool {
+	return n.savedState.Commit >= min(index, n.configChangesEnd)
+}
+
+func (s *Store) hasSavedConfigCommits(shard, replica, index uint64) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica}).hasSavedConfigCommits(index)
+}
+
+// AwaitConfigCommits waits until a replica would restart with every membership change up to index, which must be
+// committed. It reports false if ctx ends first.
+func (s *Store) AwaitConfigCommits(ctx context.Context, shard, replica, index uint64) bool {
+	return s.await(ctx, func() bool { return s.hasSavedConfigCommits(shard, replica, index) })
+}
