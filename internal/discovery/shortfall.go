@@ -126,14 +126,15 @@ func (in *Instance) findShortfallLocked() *health.Shortfall {
 	return s
 }
 
-// couldVoteLocked reports whether the instance at address hosts a replica that has caught up, and stays. A new leader
-// assumes so until it has called the instance.
+// couldVoteLocked reports whether the instance at address hosts a replica that has caught up, and is likely to stay.
+// A new leader assumes so until it has called the instance.
 func (in *Instance) couldVoteLocked(address string) bool {
 	r := in.reportFromLocked(address)
 	if r == nil {
 		return in.exchangeErrorLocked(address) == nil
 	}
-	return r.Follows(in.state.Cluster()) && r.Running() && !r.Leaving
+	hasCaughtUp := r.Follows(in.state.Cluster()) && r.Running()
+	return hasCaughtUp && !r.Leaving && r.Crashes == 0
 }
 
 // describeNonVotersLocked says why the instances at the addresses have no vote. The step and the details are those of

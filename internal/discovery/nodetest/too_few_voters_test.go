@@ -10,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -108,6 +110,61 @@ func TestListedInstanceThatNeverStartsDegradesTheOthers(t *testing.T) {
 		absent := d.Schedule()
 		requireEnoughVotersFor(d, 80*time.Second)
 		awaitTooFewVoters(d.Running(), 20*time.Second, absent.Address+" does not respond", 1, 3)
+	})
+}
+
+func TestNewInstanceInACrashLoopDegradesTheOthersDuringEachBackoff(t *testing.T) {
+	testenv.SkipSlow(t)
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(2)).Up()
+		time.Sleep(time.Minute)
+		crashing := d.Schedule()
+		for range 3 {
+			crashing.Start()
+			time.Sleep(10 * time.Second)
+			d.Crash(crashing)
+			time.Sleep(15 * time.Second)
+			for _, in := range d.Running() {
+				h := in.Status().Health
+				require.NotEqual(t, quorumlock.HealthOK, h.Level, "%v", h)
+				require.Contains(t, h.Summary, crashing.Address)
+			}
+		}
+	})
+}
+
+func TestInstanceThatNeverCatchesUpDegradesTheOthers(t *testing.T) {
+	testenv.SkipSlow(t)
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(2)).Up()
+		healthy := d.Running()
+		resume := make(chan struct{})
+		defer close(resume)
+		d.Configure = func(o *quorumlock.Options) {
+			probe.Overrides(o).Platform.Disk = lab.InjectErrors(lab.MachineDisk, func() error {
+				<-resume
+				return nil
+			})
+		}
+		stuck := d.Add(1)[0]
+		awaitTooFewVoters(healthy, 100*time.Second, stuck.Address+") has not caught up with the leader", 1, 3)
+		require.NotEqual(t, quorumlock.HealthOK, stuck.Status().Health.Level)
+	})
+}
+
+func TestTooFewVotersOutlastAChangeOfTheLeader(t *testing.T) {
+	testenv.SkipSlow(t)
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(4)).Up()
+		absent := d.Schedule()
+		problem := absent.Address + " does not respond"
+		awaitTooFewVoters(d.Running(), 100*time.Second, problem, 3, 5)
+
+		voters := d.Voters()
+		voters[0].Transfer(testenv.Within(t, time.Minute), voters[1].Status().ReplicaID)
+		time.Sleep(5 * time.Second)
+		require.Equal(t, voters[1], d.Voters()[0])
+		awaitTooFewVoters(d.Running(), 5*time.Second, problem, 3, 5)
 	})
 }
 
