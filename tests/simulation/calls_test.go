@@ -116,7 +116,7 @@ func (w *world) lengthenPath(d dice, p *process) {
 // runBursts has one process after the other make a burst, until ctx ends. The goals of a Deployment assume short paths.
 func (w *fleet) runBursts(ctx context.Context) {
 	for d := newDice(w.Seed, "bursts"); pause(ctx, d.upTo(3*w.TTL)); {
-		if pods := w.running(d); len(pods) > 0 && !w.has(kubernetes) && d.chance(.5) {
+		if pods := w.running(d); len(pods) > 0 && !w.runsService() && d.chance(.5) {
 			if p, l := pods[0], read(w.world, &pods[0].life); l != nil {
 				w.burst(d, l, longerPath, func() { p.host.SetRoundTrip(w.longerRoundTrip()) })
 				p.host.SetRoundTrip(p.roundTrip)

@@ -18,6 +18,8 @@ var instanceChecks = []namedCheck{
 	{"promises to survivors", (*checker).promisesToSurvivors},
 	{"graceful changes cost no lock", (*checker).gracefulChangesCostNoLock},
 	{"instances recover", (*checker).instancesRecover},
+	{"a healthy majority locks", (*checker).healthyMajorityLocks},
+	{"health admits missing voters", (*checker).healthAdmitsMissingVoters},
 	{"pauses are short", (*checker).pausesAreShort},
 	{"runs are not skipped", (*checker).runsAreNotSkipped},
 	{"good pods keep their locks", (*checker).goodPodsKeepTheirLocks},

@@ -60,7 +60,7 @@ func (k *checker) healthyFor(c APICall) bool {
 		if wasMisled && caller.Kind == kindClient { // it must stay with a cluster that has yielded until its lease ends
 			from -= k.Plan.TTL
 		}
-		return !k.disturbed(claim, c.From-detectionTime*k.Plan.Election, c.To, scale, rollingUpdate, badList) &&
+		return !k.disturbed(claim, c.From-detectionTime*k.Plan.Election, c.To, scale, rollingUpdate, badList, lateListing) &&
 			slices.ContainsFunc(k.Polls, func(p *Poll) bool { return p.Problem == "" && p.From <= from && c.To <= p.To })
 	}
 	for _, f := range k.Faults { // a client waits a TTL for its own cluster, and counts that only while it reaches the new one

@@ -67,6 +67,14 @@ func (s sketch) cronJob(runs ...float64) *CronJob {
 	return j
 }
 
+// trials adds a trial every two seconds, among three listed pods of which two are healthy.
+func (s sketch) trials(from, to float64, allRespond bool, err string) {
+	s.Plan.Features = []feature{discovery}
+	for ; from < to; from += 2 {
+		s.Trials = append(s.Trials, Trial{From: at(from), To: at(from + 1), Healthy: 2, Listed: 3, AllRespond: allRespond, Err: err})
+	}
+}
+
 func (s sketch) force(c *Claim, when float64) {
 	s.Forces = append(s.Forces, &Force{Name: c.Name, Owner: c.Owner, Token: c.Token, From: at(when), To: at(when), Confirmed: true})
 }
@@ -457,6 +465,24 @@ var badHistories = []struct {
 		s.Plan.Features, s.Polls = []feature{discovery}, []*Poll{{From: at(2), To: at(70), Problem: "no leader"}}
 		s.fault(crashAll, 2, 3)
 		return func() { s.fault(badList, 30, 31) }
+	}},
+	{"a healthy majority locks", "no bootstrap while a pod in a crash loop runs", func(s sketch) func() {
+		s.fault(crashLoop, 1, 200)
+		s.trials(2, 100, false, "no quorum")
+		s.trials(100, 120, true, "no quorum")
+		s.trials(120, 160, false, "no quorum")
+		return func() { s.Trials[54].AllRespond = false }
+	}},
+	{"a healthy majority locks", "the locks end with the next crash", func(s sketch) func() {
+		s.fault(crashLoop, 1, 200)
+		s.trials(90, 100, true, "")
+		s.trials(100, 120, false, "no quorum")
+		return func() { s.fault(reboot, 99, 100) }
+	}},
+	{"health admits missing voters", "ok with one voter beside a failed disk", func(s sketch) func() {
+		s.Plan.Features, s.Shortfalls = []feature{discovery}, []*Poll{{From: at(10), To: at(80), Problem: "one voter"}}
+		s.fault(lastingDiskFailure, 2, 200)
+		return func() { s.Shortfalls[0].To = at(60) }
 	}},
 	{"freed in time", "not within the TTL", func(s sketch) func() {
 		a := s.hold(kindClient, "a", 1, 1, 2)

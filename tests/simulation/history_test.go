@@ -20,25 +20,27 @@ const never moment = math.MaxInt64 / 4
 
 // A History is what happened in a run.
 type History struct {
-	Plan      *Plan
-	Start     time.Time // by every wall clock that has not jumped
-	Lives     []*Life
-	Claims    []*Claim
-	Calls     []APICall
-	Requests  []*Request
-	Faults    []*Fault
-	Forces    []*Force
-	Looks     []*Look
-	LogHolds  []*LogHold
-	Ticks     []Tick
-	Runs      []*Run     `json:",omitempty"`
-	Polls     []*Poll    `json:",omitempty"`
-	Foundings []moment   `json:",omitempty"`
-	Goals     []*Goal    `json:",omitempty"`
-	RunCalls  []RunCall  `json:",omitempty"`
-	CronJobs  []*CronJob `json:",omitempty"`
-	Log       []string   `json:",omitempty"` // of the real replicas, for whoever reads a saved history
-	Surprises []string   // errors that no fault explains, and what the auditor of a log objects to
+	Plan       *Plan
+	Start      time.Time // by every wall clock that has not jumped
+	Lives      []*Life
+	Claims     []*Claim
+	Calls      []APICall
+	Requests   []*Request
+	Faults     []*Fault
+	Forces     []*Force
+	Looks      []*Look
+	LogHolds   []*LogHold
+	Ticks      []Tick
+	Runs       []*Run     `json:",omitempty"`
+	Polls      []*Poll    `json:",omitempty"`
+	Foundings  []moment   `json:",omitempty"`
+	Trials     []Trial    `json:",omitempty"`
+	Shortfalls []*Poll    `json:",omitempty"` // in which the health was ok with too few voters
+	Goals      []*Goal    `json:",omitempty"`
+	RunCalls   []RunCall  `json:",omitempty"`
+	CronJobs   []*CronJob `json:",omitempty"`
+	Log        []string   `json:",omitempty"` // of the real replicas, for whoever reads a saved history
+	Surprises  []string   // errors that no fault explains, and what the auditor of a log objects to
 }
 
 // A kind is the way in which a process reaches the cluster.
@@ -254,6 +256,15 @@ type Report struct {
 type Poll struct {
 	From, To moment
 	Problem  string `json:",omitempty"` // at To
+}
+
+// A Trial is a call for a free lock by a healthy instance.
+type Trial struct {
+	Life            string
+	From, To        moment
+	Healthy, Listed int    // pods at From
+	AllRespond      bool   // no listed pod was down or frozen, at From or at To
+	Err             string `json:",omitempty"`
 }
 
 // A Goal is what a Deployment has to achieve during an event.

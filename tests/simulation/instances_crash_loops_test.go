@@ -61,7 +61,7 @@ func (c *controller) crashVoterRepeatedly(d dice) {
 
 // awaitNoRecentStart waits until earlier crashes no longer count against a pod, and every cache has all pods.
 func (c *controller) awaitNoRecentStart() {
-	isRecent := func(p *kubePod) bool { return c.now()-p.started < provenAge+electionTime }
+	isRecent := func(p *kubePod) bool { return c.now()-p.visibleSince() < provenAge+electionTime }
 	c.await(progressDeadline, func() bool { return len(c.podsThat(isRecent)) == 0 })
 }
 

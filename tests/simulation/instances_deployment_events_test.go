@@ -118,14 +118,11 @@ func (c *controller) isSettled() bool {
 
 // expect records a goal that applies until end is called.
 func (c *controller) expect(what goalKind, limit time.Duration, pods ...*kubePod) (end func()) {
-	g := &Goal{What: what, From: c.now(), To: never, Limit: limit}
-	c.note(func() {
-		for _, p := range pods {
-			g.Processes = append(g.Processes, p.name)
-		}
-		c.history.Goals = append(c.history.Goals, g)
-	})
-	return func() { c.note(func() { g.To = min(g.To, c.now()) }) }
+	var plain []*pod
+	for _, p := range pods {
+		plain = append(plain, p.pod)
+	}
+	return c.expectOf(plain, what, limit)
 }
 
 // expectWhile is expect for a goal that also ends once all the pods are told to stop.
@@ -383,13 +380,15 @@ func (c *controller) loseNodeInUpdate(e Event, d dice) {
 
 // needsNoWitness reports whether StaysListed has certainly taken effect at a pod. A cache may have hidden it at first.
 func (c *controller) needsNoWitness(p *kubePod) bool {
-	return c.has(staysListed) && c.now()-read(c.world, &p.started) > 2*maxAnswerAge+electionTime
+	var since moment
+	c.note(func() { since = p.visibleSince() })
+	return c.has(staysListed) && c.now()-since > 2*maxAnswerAge+electionTime
 }
 
 // witnessesOf returns the other pods that every answer has named for long enough before a gap that begins now.
 func (c *controller) witnessesOf(victim *kubePod, gap time.Duration) []*kubePod {
 	return c.podsThat(func(p *kubePod) bool {
-		return isGood(p) && p != victim && c.now()-p.started > maxAnswerAge+resumeTime+gap/7
+		return isGood(p) && p != victim && c.now()-p.visibleSince() > maxAnswerAge+resumeTime+gap/7
 	})
 }
 
@@ -407,6 +406,7 @@ func canSpread(pods []*kubePod) bool {
 // loseMajority removes most voters, and then adds a pod every 10 s behind two caches until locks are back.
 func (c *controller) loseMajority(d dice) {
 	defer c.spoilList(&listTrouble{how: listCached})()
+	defer c.listPromptly()() // the replacements may be the only pods
 	defer c.expect(singletonRuns, foundingTime)()
 	voters, _ := split(c.podsThat(isGood), c.votes)
 	c.note(func() {

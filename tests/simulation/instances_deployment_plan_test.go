@@ -65,6 +65,8 @@ var deploymentOdds = []featureOdds{
 
 	{staysListed, .7, 0}, {noVolume, .25, 0},
 	{voterCrashLoop, .3, 1}, {crashesInTurn, .25, 1}, {nodeDiesInUpdate, .25, 1}, {majorityRestarts, .3, 1}, {restartWithJoin, .15, 1}, {founderCrashLoop, .15, 1},
+
+	{slowListing, .3, 0}, {addressOption, .25, 0},
 }
 
 const maxPods = 12

@@ -51,6 +51,18 @@ func (w *fleet) happen(e Event) {
 		w.loseWrites(e, d, pods)
 	case growThenCut:
 		w.growThenCut(d)
+	case crashLoop:
+		w.fallIll(e.Kind, pods, func(p *pod) { w.keepCrashing(d, p) })
+	case lastingDiskFailure:
+		w.fallIll(e.Kind, pods, w.keepDiskFailing)
+	case lastingFreeze:
+		w.freezeBesideNewcomer(d, pods)
+	case slowDisks:
+		w.joinBesideSlowDisks(e, d, pods)
+	case faultInInvitation:
+		w.interruptInvitation(e, d, pods)
+	case faultAfterChange:
+		w.killAfterChange(d, pods)
 	case lateRecord:
 		w.startBeforeRecord(d)
 	case restartBehindCut:
@@ -119,6 +131,7 @@ func (w *fleet) rollOut(d dice, old []*pod) {
 }
 
 func (w *fleet) awaitReady(pods []*pod) bool {
+	w.awaitListing(pods)
 	ctx, cancel := context.WithTimeout(w.ctx, 2*maxAnswerAge)
 	defer cancel()
 	return !slices.ContainsFunc(pods, func(p *pod) bool {
@@ -258,20 +271,6 @@ func (w *fleet) failDisks(e Event, d dice, pods []*pod) {
 		defer p.disk.Repair()
 	}
 	pause(w.ctx, e.For)
-}
-
-// growThenCut gives one or two instances a list that names only themselves, while newer ones have a quorum without them.
-func (w *fleet) growThenCut(d dice) {
-	former, old := w.running(d), w.add(d, 1+d.IntN(2)) // only beside young instances do newer ones get a quorum soon
-	w.awaitReady(old)
-	w.retire(d, w.take(former, len(former)))
-	pause(w.ctx, time.Millisecond)
-	before := w.now() - 1
-	newer := w.add(d, 3+d.IntN(2))
-	w.await(maxAnswerAge, func() bool { return len(w.voters(newer)) > len(old) })
-	pause(w.ctx, d.upTo(3*time.Second))
-	defer w.spoilList(&listTrouble{pods: old, how: listPinned, at: before})()
-	w.cutOff(d, old, maxAnswerAge+d.upTo(w.TTL))
 }
 
 // cutOff partitions some pods from the others, mostly in both directions, and mostly from later pods too.

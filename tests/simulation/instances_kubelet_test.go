@@ -121,6 +121,7 @@ func (k *kubelet) start(node kubeNode) {
 	p := k.pod
 	k.setReady(p.version.behavior == lacksLibrary)
 	if p.version.behavior == lacksLibrary || p.version.behavior == neverStarts {
+		k.listAfterDelay(p.pod)
 		return
 	}
 	p.bootID = fmt.Sprint(node.name, "/", node.boots)

@@ -30,6 +30,7 @@ func (w *fleet) replaceLastVoter(d dice) {
 	cluster, now := old.life.node.Status().ClusterID, w.now()
 	next, deleted := w.schedule(d), w.schedule(d)
 	defer w.giveBack(next)
+	w.list(next, deleted) // a successor that is not listed yet cannot take over
 	mend := w.spoilList(pick(d, &listTrouble{pods: []*pod{old}, how: listPinned, at: now - 1}, &listTrouble{pods: []*pod{next}, how: listPinned, at: now}))
 	w.startInstance(next)
 	pause(w.ctx, time.Millisecond)

@@ -39,14 +39,15 @@ const (
 const (
 	listSplits   listFault = "splits" // the side and the others each get their own addresses
 	listDrops    listFault = "drops"  // the side
-	listKeeps    listFault = "keeps"  // only the side
 	listOnlySelf listFault = "names only the caller"
 	listSamples  listFault = "is a sample"
 )
 
-// setPods changes the list. The world's mutex is held.
+// setPods changes the pods, and the list with them. The world's mutex is held.
 func (w *fleet) setPods(pods []*pod) {
-	w.pods, w.listings = pods, append(w.listings, listing{w.now(), pods})
+	listed, _ := split(pods, func(p *pod) bool { return p.publishedAt != 0 })
+	w.pods = pods
+	w.listings = append(w.listings, listing{w.now(), listed})
 }
 
 // answerAt returns the list of some moment, or the oldest later one that keeps the assumption of discovery: an answer is

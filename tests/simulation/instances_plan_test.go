@@ -16,6 +16,9 @@ const (
 	staysListed  feature = "stays listed"  // the instances have that option
 	mixedOptions feature = "mixed options" // but only some of them
 	syncedLogs   feature = "synced logs"   // as with an explicit Dir; otherwise the logs are buffered
+
+	slowListing   feature = "slow listing"   // some pods run for minutes before they are listed, and not only for seconds
+	addressOption feature = "address option" // the instances have Options.Address, so they listen before they are listed
 )
 
 // Graceful changes and faults of the list. None of them may cost another instance a lock.
@@ -58,7 +61,8 @@ const lastShutdown feature = "last shutdown"
 // misledFounding records a founding from a list that lacks a running instance.
 const misledFounding feature = "misled founding"
 
-var instanceFaults = slices.Concat([]feature{crashSome, crashVoters, crashAll, strandHolder, growThenCut, cut, freeze, wrongList, forcedDelete, secondDeployment, skewedClock, failingDisk}, restartFaults, networkFaults, []feature{composeRestart})
+var instanceFaults = slices.Concat([]feature{crashSome, crashVoters, crashAll, strandHolder, growThenCut, cut, freeze, wrongList, forcedDelete, secondDeployment, skewedClock, failingDisk}, restartFaults, networkFaults,
+	illnesses, []feature{composeRestart, slowDisks, faultInInvitation, faultAfterChange})
 
 var instanceOdds = []featureOdds{
 	{discovery, 1, 0}, {strictTier, .9, 0}, {fastTier, .7, 0}, {longHolds, .8, 0}, {ownSessions, .7, 0}, {groups, .15, 0}, {clockRates, .3, 0},
@@ -76,6 +80,9 @@ var instanceOdds = []featureOdds{
 	{sameDirectory, .2, 2}, {unlistedGap, .25, 2}, {otherDirectory, .15, 1}, {olderCopy, .15, 1}, {reboot, .15, 1},
 
 	{lostWrites, .2, 2}, {syncedLogs, .2, 0},
+
+	{slowListing, .4, 0}, {addressOption, .3, 0},
+	{crashLoop, .1, 1}, {slowDisks, .15, 1}, {faultInInvitation, .2, 1}, {faultAfterChange, .2, 1},
 }
 
 const (

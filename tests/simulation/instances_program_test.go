@@ -16,7 +16,7 @@ import (
 func (w *fleet) startProgram(l *life) {
 	defer w.background.Go(l.jobs.Wait)
 	w.startCronJobs(l)
-	if w.has(kubernetes) {
+	if w.runsService() {
 		w.startService(l)
 		return
 	}

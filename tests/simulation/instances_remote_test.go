@@ -28,7 +28,7 @@ func (w *fleet) runRemoteClient(p *process) {
 			if isBalanced {
 				return 1
 			}
-			return len(read(w.world, &w.pods))
+			return len(w.listed())
 		},
 	}
 	for !w.over() {
@@ -51,7 +51,7 @@ func (w *fleet) runRemoteClient(p *process) {
 func (w *fleet) dialInstance(ctx context.Context, n uint64) (link.Stream, error) {
 	pause(ctx, time.Millisecond)
 	var target *life
-	if pods := read(w.world, &w.pods); len(pods) > 0 {
+	if pods := w.listed(); len(pods) > 0 {
 		target = read(w.world, &pods[n%uint64(len(pods))].life)
 	}
 	if target == nil {

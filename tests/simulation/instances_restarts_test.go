@@ -76,7 +76,12 @@ func (w *fleet) unlistFor(d dice, dead []*pod, gap time.Duration) (afterwards fu
 		w.retire(d, w.take(substitutes, len(substitutes)))
 	}
 	stale := &listTrouble{pods: w.running(d), how: listPinned, at: w.now() - 1}
-	w.note(func() { w.setPods(slices.Concat(w.pods, dead)) })
+	w.note(func() {
+		for _, p := range dead { // a new sandbox is listed as late as the first
+			p.publishedAt, p.listingDue = 0, 0
+		}
+		w.setPods(slices.Concat(w.pods, dead))
+	})
 	return func() {
 		if len(dead) > 0 && d.chance(.6) {
 			pause(w.ctx, pick(d, 0, d.upTo(3*time.Second), 3*time.Second))

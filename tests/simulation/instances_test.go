@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -30,17 +31,22 @@ type fleet struct {
 	*world
 	net      *simnet.Network
 	spare    []*simnet.Host // for later pods
-	pods     []*pod         // those that are listed, oldest first
+	pods     []*pod         // oldest first; some may not be listed yet
 	created  int
 	listings []listing // oldest first
 	troubles []*listTrouble
 
-	credentials credentials // for later pods
+	credentials   credentials // for later pods
+	listsPromptly bool        // see listPromptly
+
+	slowness     atomic.Pointer[slowness]
+	trap         atomic.Pointer[trap]
+	refusedDials atomic.Pointer[map[dialPath]bool]
 
 	firstServed map[string]moment // by cluster ID; only pollHealth uses it
 }
 
-// A pod is a listed address, at which one life of an instance runs after the other.
+// A pod is an address, at which one life of an instance runs after the other.
 type pod struct {
 	*process
 	host    *simnet.Host
@@ -52,6 +58,14 @@ type pod struct {
 	disk    *lab.FailingDisk
 	cache   *lab.CachedDisk // below disk
 	mounts  int             // how often its volume was mounted again
+
+	access *lab.ProcessDisk // of its latest process to disk
+
+	listingDelay time.Duration // from the start of its first process
+	listingDue   moment        // 0 until that start
+	publishedAt  moment        // 0 until it is listed
+
+	isIll, isFrozen bool // see illnesses
 
 	roundTrip time.Duration // of its host, outside a burst
 
@@ -84,6 +98,7 @@ func playInstances(t *testing.T, p *Plan) *History {
 		}
 		w.background.Go(w.pollHealth)
 		operator.Go(func() { w.runBursts(operating) })
+		operator.Go(func() { w.runTrials(operating) })
 		if p.has(kubernetes) {
 			w.playDeployment()
 		} else {
@@ -141,7 +156,7 @@ func (w *fleet) closeAll(cancel context.CancelFunc) {
 	w.background.Wait()
 }
 
-// schedule lists a new pod, which is the caller's until it is given back.
+// schedule creates a pod, which is the caller's until it is given back.
 func (w *fleet) schedule(d dice) *pod {
 	var host *simnet.Host
 	w.note(func() {
@@ -168,6 +183,7 @@ func (w *fleet) scheduleOn(d dice, host *simnet.Host) *pod {
 	p.bootID = pick(newDice(w.Seed, "machine of "+p.name), "a", "b", p.name)
 	p.staysListed = w.has(staysListed) && (!w.has(mixedOptions) || newDice(w.Seed, "options of "+p.name).chance(.5))
 	p.netNamespace = 1
+	p.listingDelay = w.drawListingDelay(newDice(w.Seed, "listing of "+p.name))
 	p.roundTrip = d.upTo(pick(d, time.Millisecond, 20*time.Millisecond))
 	if p.host.SetRoundTrip(p.roundTrip); w.has(zones) {
 		p.zone = pick(d, "a", "b", "c")
@@ -181,12 +197,17 @@ func (w *fleet) add(d dice, n int) (added []*pod) {
 	for range n {
 		added = append(added, w.schedule(d))
 	}
-	inParallel(d, added, func(d dice, p *pod) {
+	w.startPods(d, added)
+	return added
+}
+
+// startPods starts new pods within two seconds, and gives them back.
+func (w *fleet) startPods(d dice, pods []*pod) {
+	inParallel(d, pods, func(d dice, p *pod) {
 		pause(w.ctx, d.upTo(pick(d, 10*time.Millisecond, 2*time.Second)))
 		w.startInstance(p)
 		w.giveBack(p)
 	})
-	return added
 }
 
 func inParallel(d dice, pods []*pod, do func(dice, *pod)) {
@@ -204,18 +225,16 @@ func (w *fleet) startInstance(p *pod) {
 		ElectionTimeout: w.Election, SessionTTL: w.TTL, Join: !p.mayFound, StaysListed: p.staysListed,
 		Secrets: p.credentials.secrets, AllowPlaintext: p.credentials.allowPlaintext}
 	o.Logger = slog.New(slog.NewTextHandler(logWriter{w.world, l.Name + " " + p.address}, &slog.HandlerOptions{Level: logLevel(), ReplaceAttr: withoutTime}))
-	probe.Install(&o, &lab.Hardware{Listen: p.host.Listen, Dial: p.host.Dial, Lookup: p.host.Lookup, Disk: p.disk})
-	probe.SetOpener(&o, func(c engine.Config, machines []raft.StateMachine, events raft.Events) (raft.Host, raft.Identity, error) {
-		if len(c.Members) > 0 {
-			w.onFounding(p)
-		}
-		return engine.Open(c, machines, events)
-	})
+	if w.has(addressOption) {
+		o.Address = p.address
+	}
+	probe.Install(&o, &lab.Hardware{Listen: p.host.Listen, Dial: w.dialFor(p), Lookup: p.host.Lookup})
+	w.installDisk(&o, p)
 	bootedAt := p.bootedAt
 	probe.InstallClock(&o, p.clock, func() time.Duration { return p.clock.Trust() - bootedAt })
 	probe.Overrides(&o).Platform.BootID = p.bootID
 	probe.Overrides(&o).Platform.NetNamespace = p.netNamespace
-	if !w.has(syncedLogs) { // as without Dir, but Close would remove a temporary directory, and it stands for a crash here
+	if !w.has(syncedLogs) { // as without Dir, but Close, which ends a killed process here, would remove a temporary directory
 		mount := fmt.Sprint("mount ", p.mounts)
 		probe.Overrides(&o).Platform.MountID = func(string) string { return mount }
 	}
@@ -228,6 +247,7 @@ func (w *fleet) startInstance(p *pod) {
 		p.started, p.witness = w.now(), &witness{namedAt: make(map[string]moment), unawareAt: w.now(), listedAt: w.now()}
 	})
 	w.logf("%s starts", l.Name)
+	w.listAfterDelay(p)
 	node, err := quorumlock.Open(o)
 	if err != nil {
 		w.surprise("%s does not open: %v", l.Name, err)
@@ -235,6 +255,31 @@ func (w *fleet) startInstance(p *pod) {
 	}
 	w.note(func() { l.node, l.Disk, p.life = node, filepath.Base(p.dir), l })
 	w.startProgram(l)
+}
+
+// installDisk gives the next process of a pod its access to the pod's disk, and observes what the process does there.
+func (w *fleet) installDisk(o *quorumlock.Options, p *pod) {
+	access := lab.NewProcessDisk(p.disk, func() time.Duration { return w.fsyncTime(p) })
+	p.access = access
+	platform := &probe.Overrides(o).Platform
+	platform.Disk = access
+	platform.WrapFiles = access.Wrap
+	platform.BeforePeerWrite = func() {
+		p.disk.AwaitSync()
+		_ = access.AwaitSyncs(2) // of the file and its directory; after a kill, killDisk undoes the write
+	}
+	probe.SetOpener(o, func(c engine.Config, machines []raft.StateMachine, events raft.Events) (host raft.Host, id raft.Identity, err error) {
+		if len(c.Members) > 0 {
+			w.onFounding(p)
+		} else if c.Join {
+			w.onStep(joinStart)
+		}
+		access.Undelayed(func() { host, id, err = engine.Open(c, machines, events) })
+		if err != nil {
+			return nil, id, err
+		}
+		return watchedHost{host, host.(raft.ScheduledHost), w}, id, nil
+	})
 }
 
 // stopInstance ends the process of a pod, which stays listed. Its host then either refuses connections or is silent.
@@ -271,6 +316,9 @@ func (w *fleet) endProcess(p *pod, how exit) {
 		pause(w.ctx, 50*time.Millisecond) // the kernel delivers the last bytes
 	}
 	p.host.Crash()
+	if how == byCrash {
+		defer w.killDisk(p)()
+	}
 	l.stop()
 	defer time.AfterFunc(1, p.clock.Thaw).Reset(0) // Close waits for the goroutines of a frozen process
 	_ = l.node.Close()
@@ -351,7 +399,8 @@ func (w *fleet) await(limit time.Duration, isMet func() bool) bool {
 }
 
 func (w *fleet) pollHealth() {
-	for pause(w.ctx, w.Election) {
+	for hasShortfall := false; pause(w.ctx, w.Election); {
+		hasShortfall = w.pollVoters(hasShortfall)
 		if w.has(wrongList) || w.has(forcedDelete) {
 			w.auditEvidence()
 		}

@@ -12,12 +12,6 @@ import (
 func (w *fleet) misleadPods(e Event, d dice, side []*pod) {
 	t := &listTrouble{how: pick(d, listSplits, listSplits, listDrops, listDrops, listOnlySelf, listSamples), side: side}
 	defer w.finish(w.begin(wrongList, "", fmt.Sprint(t.how, " ", namesOf(side))), 0)
-	if d.chance(.4) { // as in a deploy that starts the new pods before it lists them
-		mend := w.spoilList(&listTrouble{how: listKeeps, side: read(w.world, &w.pods)})
-		w.add(d, 1+d.IntN(2))
-		pause(w.ctx, d.upTo(5*time.Second))
-		mend()
-	}
 	defer w.spoilList(t)()
 	if d.chance(.2) {
 		defer w.spoilList(&listTrouble{how: listFails, pods: side})()
@@ -56,8 +50,6 @@ func (t listTrouble) falsify(d dice, p *pod, correct []string) []string {
 			return isOfSide != slices.Contains(t.side, p)
 		case listDrops:
 			return isOfSide
-		case listKeeps:
-			return !isOfSide
 		case listOnlySelf:
 			return address != p.address
 		case listSamples:
@@ -78,6 +70,7 @@ func (w *fleet) operate(ctx context.Context) {
 		}
 		founder := w.schedule(d)
 		founder.mayFound, founder.isOperators = true, true
+		founder.listingDelay = 0
 		w.startInstance(founder)
 		for w.healthProblem() != "" || len(w.living(kindInstance)) == 1 {
 			if !pause(ctx, w.Election) {

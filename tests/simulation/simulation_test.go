@@ -38,20 +38,27 @@ func TestCoveringSeedsHaveAllFeatures(t *testing.T) {
 	for _, seed := range coveringSeeds {
 		covered = append(covered, newInstancesPlan(seed).Features...)
 	}
+	for _, c := range singleEventCases {
+		covered = append(covered, c.features...)
+	}
 	for _, o := range instanceOdds {
 		require.Contains(t, covered, o.feature)
 	}
+	require.Subset(t, covered, singleEvents)
 }
 
-// Even seeds play a Deployment.
+// Even seeds play a Deployment. Of the others, half play a single event, and half play events that overlap.
 func TestInstances(t *testing.T) {
 	besideSimulatedLogs(t)
 	simulate(t, testenv.Sized(len(coveringSeeds), 1), playInstances, func(seed uint64) *Plan {
 		seed = cmp.Or(coveringSeeds[seed], seed)
-		if seed%2 == 0 {
-			return newDeploymentPlan(seed)
+		switch seed % 4 {
+		case 1:
+			return newSingleEventPlan(seed)
+		case 3:
+			return newInstancesPlan(seed)
 		}
-		return newInstancesPlan(seed)
+		return newDeploymentPlan(seed)
 	}, callCases(kindInstance)...)
 }
 
@@ -127,7 +134,7 @@ func simulate(t *testing.T, seeds int, play func(*testing.T, *Plan) *History, ne
 	}
 	var off []feature
 	for name := range strings.FieldsFuncSeq(os.Getenv(withoutVar), func(r rune) bool { return r == ',' }) {
-		if !slices.ContainsFunc(slices.Concat(odds, realOdds, instanceOdds, deploymentOdds), func(o featureOdds) bool { return o.feature == feature(name) }) {
+		if !slices.ContainsFunc(slices.Concat(odds, realOdds, instanceOdds, deploymentOdds, singleEventOdds), func(o featureOdds) bool { return o.feature == feature(name) }) {
 			t.Fatalf("%s has %q: must be a feature of a file *plan_test.go", withoutVar, name)
 		}
 		off = append(off, feature(name))
