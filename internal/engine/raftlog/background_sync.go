@@ -3,6 +3,7 @@ package raftlog
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 )
 
@@ -34,7 +35,7 @@ func startBackgroundSync(s *Store, onError func(error)) *backgroundSync {
 		defer close(b.done)
 		if err := b.run(ctx); err != nil {
 			s.writeMu.Lock()
-			err = s.fail(err)
+			err = s.fail(fmt.Errorf("%w: %w", ErrWriteback, err))
 			s.writeMu.Unlock()
 			orIgnore(onError)(err)
 		}

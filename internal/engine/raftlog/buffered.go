@@ -12,6 +12,9 @@ type cacheID uint64
 
 var errOtherCache = errors.New("the log was not synced, and its file system has had an error or was mounted again, so it may have lost records")
 
+// ErrWriteback marks the error of a background sync. Unlike a failed write, it may concern acknowledged records.
+var ErrWriteback = errors.New("saved records may not have reached the disk")
+
 // isBuffered reports whether the Store saves records without waiting for a sync.
 func (s *Store) isBuffered() bool { return s.cacheID != 0 }
 
