@@ -35,6 +35,8 @@ type hosted struct {
 	manifest  string             // see dir.ReplicaRecord; "" unless the replica runs
 	reopening *dir.ReplicaRecord // of the former process, until the replica has opened or failed to
 	attempts  int                // see dir.ReplicaRecord
+	resumed   *dir.ReplicaRecord // of the former process; nil for a new replica
+	fullSince time.Duration      // the uptime at which the resumption first met a full volume, or 0
 	newcomers []uint64           // as last passed to the replica
 	drainErr  error
 	isLast    bool // the instance is shutting down, and no other can take the only vote
@@ -126,6 +128,9 @@ func (in *Instance) host(h *hosted, useDir dir.UseFunc, cfg ReplicaConfig) {
 		err = in.watch(h, r)
 		in.mu.Lock()
 		h.manifest = ""
+		if in.awaitsSpaceLocked(h, err) {
+			h.reopening = h.resumed // keeps the replica in the record
+		}
 		in.mu.Unlock()
 		_ = in.writeRecord() // before Close, which lets a failed disk drop writes; an error also invalidates the record
 		h.muted.Store(true)
@@ -139,12 +144,20 @@ func (in *Instance) host(h *hosted, useDir dir.UseFunc, cfg ReplicaConfig) {
 	})
 	in.mu.Lock()
 	defer in.mu.Unlock()
+	if in.awaitsSpaceLocked(h, err) {
+		in.reopenLaterLocked(h, err)
+		return
+	}
 	if h.ctx.Err() != nil || errors.Is(err, errs.ErrRemoved) {
 		in.Log.Debug("no longer hosting a replica", "replica", h.ID)
 	} else {
 		in.Log.Warn("the hosted replica has failed", "replica", h.ID, "err", err)
 		in.state.HostErr = err
-		in.state.HostAfter = in.Uptime() + in.hostBackoff.Next()
+		failedAt := in.Uptime()
+		if in.lacksSpaceToResumeLocked(h, err) { // the wait for space counts toward the backoff
+			failedAt = h.fullSince
+		}
+		in.state.HostAfter = failedAt + in.hostBackoff.Next()
 	}
 	h.stop(err)
 	if in.hosted == h {

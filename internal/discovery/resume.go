@@ -53,20 +53,29 @@ func (in *Instance) maybeResumeLocked() {
 	in.Log.Info("resuming the replica of the former process", "replica", p.ID, "gap", p.Gap(now).Round(time.Millisecond))
 	in.state.Resume(now)
 	in.applyStateLocked()
-	in.hostLocked(p.ID, in.reopen(p.ReplicaRecord), func(cfg *ReplicaConfig) { // without Members and Join, an empty directory is an error
+	var wait time.Duration
+	if p.Attempts == maxResumeAttempts {
+		// The program may be failing for reasons of its own. It then ends in this wait too, and its record counts no attempts.
+		wait = p.RanFor + timing.ReopenMargin
+		in.Log.Info("the last processes have ended soon after they opened the replica: waiting before the next attempt", "delay", wait.Round(time.Millisecond))
+	}
+	in.hostRecordedLocked(p.ReplicaRecord, wait)
+}
+
+// hostRecordedLocked starts a recorded replica of the cluster that the instance follows. The replica opens after the wait.
+func (in *Instance) hostRecordedLocked(r *dir.ReplicaRecord, wait time.Duration) {
+	in.hostLocked(r.ID, in.reopen(r, wait), func(cfg *ReplicaConfig) { // without Members and Join, an empty directory is an error
 		cfg.Engine.Join = false
 	})
-	in.hosted.reopening = p.ReplicaRecord
+	in.hosted.resumed = r
+	in.hosted.reopening = r
 }
 
 // reopen returns the UseFunc of a resumed replica. It counts the attempt in the record, so that a directory that crashes
 // its process does not do so for good.
-func (in *Instance) reopen(r *dir.ReplicaRecord) dir.UseFunc {
+func (in *Instance) reopen(r *dir.ReplicaRecord, wait time.Duration) dir.UseFunc {
 	return func(ctx context.Context, f func(path string) error) error {
-		if r.Attempts == maxResumeAttempts {
-			// The program may be failing for reasons of its own. It then ends in this wait too, and its record counts no attempts.
-			wait := r.RanFor + timing.ReopenMargin
-			in.Log.Info("the last processes have ended soon after they opened the replica: waiting before the next attempt", "delay", wait.Round(time.Millisecond))
+		if wait > 0 {
 			_ = in.writeRecord() // recordLoop reports an error
 			in.Sleep(wait, ctx.Done())
 		}
@@ -76,7 +85,9 @@ func (in *Instance) reopen(r *dir.ReplicaRecord) dir.UseFunc {
 				h.attempts = r.Attempts + 1
 			}
 			in.mu.Unlock()
-			_ = in.writeRecord() // before the manifest changes
+			if err := in.writeRecord(); dir.IsVolumeFull(err) { // the file may still name the manifest, which is about to change
+				return err
+			}
 			return f(path)
 		})
 	}

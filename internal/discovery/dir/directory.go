@@ -50,10 +50,17 @@ func Open(path string) (*Directory, error) {
 		d.parentMode = info.Mode()
 		removeOrphans(d.parent, math.MaxInt64) // any record may turn out to be this instance's
 	}
-	if err := d.create(); err != nil {
+	err := d.create()
+	mayAdoptOrphan := d.isTemporary() && IsVolumeFull(err) && hasRecordedReplica(d.parent)
+	if err != nil && !mayAdoptOrphan { // an orphan needs no space, and until Inherit the directory counts as lost
 		return nil, err
 	}
 	return d, nil
+}
+
+// IsVolumeFull reports whether err is a lack of blocks or inodes, or an exceeded quota.
+func IsVolumeFull(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
 func (d *Directory) isTemporary() bool { return d.parent != "" }

@@ -25,6 +25,15 @@ func temporaryDirs(parent string) (paths []string, err error) {
 	return paths, err
 }
 
+// hasRecordedReplica reports whether the record in any temporary directory has a replica.
+func hasRecordedReplica(parent string) bool {
+	paths, _ := temporaryDirs(parent) // Open reports its own error then
+	return slices.ContainsFunc(paths, func(path string) bool {
+		r, _ := ParseRecord(path)
+		return r != nil && r.Replica != nil
+	})
+}
+
 // removeOrphans removes the orphans without a record that is younger than lifetime. It spares new directories, which their
 // instances may not have locked yet.
 func removeOrphans(parent string, lifetime time.Duration) {
@@ -53,6 +62,11 @@ func (d *Directory) Inherit(o Owner) (r *Record, refusal string) {
 		defer removeOrphans(d.parent, timing.OrphanLifetime)
 		if refusal := d.adoptOrphan(o); refusal != "" {
 			return nil, refusal
+		}
+		if d.lock == nil { // Open has found the volume full
+			if err := d.create(); err != nil {
+				return nil, err.Error()
+			}
 		}
 	}
 	if err := d.ensureLocked(); err != nil {

@@ -38,6 +38,18 @@ type Record struct {
 	Listing *Listing       `json:"listing,omitempty"`
 }
 
+// isImpliedBy reports whether r has a replica, and allows no resumption that the later record would rule out. The
+// earlier time of r only makes the gap longer. r may be nil.
+func (r *Record) isImpliedBy(later *Record) bool {
+	if r == nil || r.Replica == nil || later.Replica == nil {
+		return false
+	}
+	hasSameReplica := r.Replica.ID == later.Replica.ID && r.Replica.Cluster.Is(later.Replica.Cluster)
+	hasSameListing := r.Listing != nil && later.Listing != nil && *r.Listing == *later.Listing
+	keepsListing := r.Listing == nil || hasSameListing
+	return r.Owner == later.Owner && hasSameReplica && keepsListing
+}
+
 // An Owner has what two processes must share for one to be a restart of the other.
 type Owner struct {
 	Boot    string `json:"boot"`
@@ -77,6 +89,13 @@ type ReplicaRecord struct {
 
 // FlagVersion returns the value for Opening, in the records of the process that resumes r.
 func (r *ReplicaRecord) FlagVersion() string { return r.flag }
+
+// AfterOpening returns a copy of r that still describes the replica after an attempt to open it.
+func (r *ReplicaRecord) AfterOpening() *ReplicaRecord {
+	opened := *r
+	opened.Opening = r.flag
+	return &opened
+}
 
 // describes reports whether dir has the recorded replica, and not a copy.
 func (r *ReplicaRecord) describes(dir string) bool {

@@ -12,6 +12,8 @@ type RecordFile struct {
 	file  *os.File
 	dir   string // in which it was opened
 	stamp string // of its record
+
+	last *Record // what the file has, or nil if it is empty or unknown
 }
 
 // open opens the file in dir, after erasing any other that was open.
@@ -38,10 +40,11 @@ func (f *RecordFile) TakeOver(dir string, r *Record) error {
 		return err
 	}
 	f.stamp = r.Stamp
+	f.last = r
 	return nil
 }
 
-// Write replaces the record.
+// Write replaces the record. After an error it erases the file, unless the volume is full and the last record is still true.
 func (f *RecordFile) Write(dir string, r Record) error {
 	if err := f.open(dir); err != nil {
 		return err
@@ -52,13 +55,30 @@ func (f *RecordFile) Write(dir string, r Record) error {
 	r.Stamp = fileVersion(stamp)
 	text, _ := json.Marshal(r) // cannot fail for this type
 	if err == nil {
+		err = f.grow(int64(len(text)))
+	}
+	if IsVolumeFull(err) && f.last.isImpliedBy(&r) { // nothing has touched that record yet
+		return err
+	}
+	if err == nil {
 		_, err = f.file.WriteAt(text, 0)
 	}
 	if err != nil {
 		return errors.Join(err, f.Erase())
 	}
 	f.stamp = r.Stamp
+	f.last = &r
 	return errors.Join(os.RemoveAll(former), f.file.Truncate(int64(len(text)))) // ReadRecord ignores the rest of a longer record
+}
+
+// grow extends the file to size, so that a lack of space does not tear its record.
+func (f *RecordFile) grow(size int64) error {
+	info, err := f.file.Stat()
+	if err != nil || info.Size() >= size {
+		return err
+	}
+	_, err = f.file.WriteAt(make([]byte, size-info.Size()), info.Size())
+	return err
 }
 
 // Erase empties the open file. It needs no free space.
@@ -66,6 +86,7 @@ func (f *RecordFile) Erase() error {
 	if f.file == nil {
 		return nil
 	}
+	f.last = nil
 	if stamp, _ := stampPaths(f.dir, f.stamp); f.stamp != "" && fileVersion(stamp) == f.stamp {
 		_ = os.Remove(stamp) // only a copy of the record could still use it
 	}
