@@ -12,7 +12,7 @@ type catchUpCounter struct {
 	pendingChunks atomic.Int64 // snapshot chunks that are being written
 }
 
-// progress returns the value for raft.Lag.Progress.
+// progress returns this counter's share of raft.Lag.Progress, which is never 0.
 func (c *catchUpCounter) progress() uint64 { return c.count.Load() + 1 }
 
 // advance counts a piece of work. c may be nil.

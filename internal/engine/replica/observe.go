@@ -34,7 +34,7 @@ func (r *Replica) Lag() raft.Lag {
 		PendingWrite:   pending,
 		AwaitsSnapshot: r.transport.snapshotNotices.keepArriving(r.electionTimeout),
 		Delays:         r.delays.all(),
-		Progress:       r.catchUp.progress(),
+		Progress:       r.catchUp.progress() + r.transport.catchUp.progress(),
 	}
 }
 

@@ -42,9 +42,9 @@ type Replica struct {
 	// timeouts holds the adaptive timeouts for a round of handshakes and for reading which replicas were removed.
 	timeouts struct{ handshake, readRemovals raft.Timeout }
 
-	forwarder *forwarder   // sends proposals to the leader, and tracks them until they are applied
-	delays    delayTracker // the latencies that the replicas report
-	catchUp   catchUpCounter
+	forwarder *forwarder     // sends proposals to the leader, and tracks them until they are applied
+	delays    delayTracker   // the latencies that the replicas report
+	catchUp   catchUpCounter // the work of the state machines
 
 	slackFunc func(wakeups int) time.Duration // Config.SchedulingSlack: extra time for timeouts under CPU starvation
 

@@ -71,6 +71,7 @@ var impureTime = []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep"
 var maySleep = map[string]string{
 	"internal/testing/simlog/trouble.go":          "it runs in bubbles of testing/synctest",
 	"internal/testing/lab/slow_disk.go":           "the delay is the fault",
+	"internal/testing/lab/sync_delay.go":          "the delay is the fault",
 	"internal/testing/simtest/simtest.go":         "it runs in bubbles of testing/synctest",
 	"internal/testing/testcluster/cluster.go":     "it lets simulated time pass",
 	"internal/testing/testcluster/node.go":        "it lets simulated time pass",
