@@ -32,7 +32,7 @@ var singleEventCases = []struct {
 	{"pods are replaced beside a crash loop", 289, []feature{crashLoop, staysListed}},
 	{"pods reboot beside a crash loop", 33, []feature{crashLoop}},
 	{"pods join beside slow disks", 53, []feature{slowDisks}},
-	{"an invited pod outlives the leader", 5, []feature{faultInInvitation}},
+	{"an invited pod outlives the leader", 317, []feature{faultInInvitation}},
 	{"the leader dies after an announcement", 425, []feature{faultInInvitation}},
 	{"the only voter is killed after a handover", 41, []feature{faultAfterChange, staysListed}},
 	{"a disk stays failed", 85, []feature{lastingDiskFailure}},
