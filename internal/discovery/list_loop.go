@@ -150,7 +150,7 @@ func (in *Instance) sharedAnswersLocked() (direct, relayed []*report.SharedAnswe
 func (in *Instance) askForLaterAnswer() {
 	const maxAsked = 8 // keeps the traffic linear when many instances start at once
 	in.mu.Lock()
-	isDue := in.state.Address() == "" && in.state.List.Err == nil && in.state.List.AskedAt < timing.MaxAnswerAge
+	isDue := in.state.Address() == "" && in.state.List.Err == nil
 	in.mu.Unlock()
 	if !isDue {
 		return
