@@ -216,9 +216,11 @@ func TestRulesOfPromises(t *testing.T) {
 	})
 	runInBubble(t, "promise_is_to_listed", func(t *testing.T, f *fixture) {
 		a := newRestartable(f).restart(time.Minute)
+		a.answer(1, 2) // a cache still names the former process
+		a.witness.hear(a.report())
 		a.answer(2)
-		a.ask(2)
-		time.Sleep(timing.MaxAnswerAge) // a promise at the first report would have expired
+		a.witness.hear(a.report())
+		time.Sleep(timing.MaxAnswerAge) // a promise at either report has expired
 		require.True(t, a.resumes(1, 2))
 		a.witness.settle(2)
 		a.witness.requireWaits("may have restarted")

@@ -27,7 +27,7 @@ type Report struct {
 	Recorded     string `json:"recorded,omitempty"`      // ID of the cluster whose replica it is resuming
 	WantsRestore bool   `json:"wants_restore,omitempty"` // it has a backup for the next cluster
 
-	// ListedFor is the time since an answer first named the instance, and is never 0. Release afb84e41 omits it too.
+	// ListedFor is the time for which its answers have named the instance, and is never 0. Release afb84e41 omits it too.
 	ListedFor time.Duration `json:"listed_for,omitempty"`
 
 	Leaving     bool `json:"leaving,omitempty"`     // the instance is shutting down
@@ -64,6 +64,10 @@ type Report struct {
 	Clock      int64 `json:"clock,omitempty"`       // its wall clock
 	AgreedTime int64 `json:"agreed_time,omitempty"` // the time on which most clocks agree, if they do
 }
+
+// IsCrashLoop reports whether an instance with this value of Report.Crashes is likely to crash again. A single crash may
+// have had an outside cause.
+func IsCrashLoop(crashes int) bool { return crashes > 1 }
 
 // Name names the instance in a message.
 func (r *Report) Name() string { return r.Label.At(r.Address) }

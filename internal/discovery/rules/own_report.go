@@ -26,7 +26,7 @@ func OwnReport(s *state.State, now state.Time) *report.Report {
 		Answer:   s.List.Shared,
 		Unlisted: s.List.Err != nil || !s.List.Has(s.Address()),
 
-		ListedFor: max(now.Uptime-s.ListedAt(now), 1),
+		ListedFor: max(s.ListedFor(now), 1),
 
 		CannotFound:  cannotFound(s, now),
 		Obstacle:     Obstacle(s, now),
@@ -43,7 +43,7 @@ func OwnReport(s *state.State, now state.Time) *report.Report {
 		r.Sightings = s.Sightings.Report(r.Cluster, s.List, now.Uptime)
 	}
 	if r.Replica != nil {
-		r.Sightings[r.Replica.ID] = report.Sighting{Age: now.Uptime - s.ListedAt(now), List: r.List}
+		r.Sightings[r.Replica.ID] = report.Sighting{Age: s.ListedFor(now), List: r.List}
 	}
 	return r
 }

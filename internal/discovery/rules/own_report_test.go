@@ -41,10 +41,9 @@ func TestReportHasTheAgesOfTheMembers(t *testing.T) {
 			in.answerFor(time.Second, 1, 2)
 			in.StartReplica(1)
 		}, []time.Duration{time.Second, time.Second}},
-		{"a member keeps its age while an answer lacks it", func(in *instance) {
+		{"it has become a member by such answers", func(in *instance) {
 			in.StartReplica(1)
-			in.answer(2)
-			in.answer(1, 2)
-		}, []time.Duration{time.Hour, 0}},
+			in.answerFor(time.Second, 2)
+		}, []time.Duration{0, time.Second}},
 	})
 }

@@ -49,7 +49,7 @@ func isIsolated(s *state.State, now state.Time) bool {
 	}
 	l := s.List
 	listsOthers := len(l.Addresses) > 1
-	isDropped := !l.Has(s.Address()) && l.AskedAt-s.ListedAt(now) >= timing.MaxAnswerAge // an earlier answer may be from before it was listed
+	isDropped := !l.Has(s.Address()) && l.AskedAt-s.FirstListedAt() >= timing.MaxAnswerAge // an earlier answer may be from before it was listed
 	isUnknown := listsOthers && l.Err != nil && now.Uptime-l.AskedAt >= timing.MaxAnswerAge
 	isDisconnected := listsOthers && s.HasLostIP // Docker delists such a container at once
 	// Two caches may disagree, so an answer that names it again can be the older one.

@@ -45,8 +45,7 @@ type State struct {
 	revision    uint64
 	generation  uint64
 	address     string
-	listedAt    time.Duration
-	wasListed   bool // listedAt is set
+	listed      listedTimes
 	absentAt    time.Duration
 	following   following
 	quorumAt    time.Duration
@@ -111,22 +110,13 @@ func (s *State) Generation() uint64 { return s.generation }
 // Address returns the address of the instance, or "" until the instance has found one.
 func (s *State) Address() string { return s.address }
 
-// ListedAt returns when the first answer arrived that named the instance at its present address. Until there is such an
-// answer, it returns the present time. A process may run for minutes before it is listed, so its start proves nothing.
-func (s *State) ListedAt(now Time) time.Duration {
-	if !s.wasListed {
-		return now.Uptime
-	}
-	return s.listedAt
-}
-
 // AbsentAt returns when the instance was last unlisted or paused, and so may have missed a founding.
 func (s *State) AbsentAt() time.Duration { return s.absentAt }
 
 // RecentCrashes returns how many processes in a row have ended on the instance's directory without Shutdown. The count
-// starts again once a process has run for timing.ProvenAge.
+// starts again once a process has run for timing.CrashMemory.
 func (s *State) RecentCrashes(now Time) int {
-	if now.Uptime >= timing.ProvenAge {
+	if now.Uptime >= timing.CrashMemory {
 		return 0
 	}
 	return s.Crashes

@@ -176,7 +176,7 @@ func (s *State) SetAddress(now Time, address string) {
 func (s *State) leaveAddress(now Time) {
 	s.GiveUpResuming()
 	s.StopFounding()
-	s.wasListed = false
+	s.listed = listedTimes{}
 	s.absentAt = now.Uptime
 	s.Listing = nil
 
@@ -200,7 +200,7 @@ func (s *State) RecordAnswer(now Time, addresses []string, err error, askedAt ti
 		s.absentAt = now.Uptime
 	}
 	if err == nil {
-		s.updateListedAt(now)
+		s.listed.update(now, s.List.Has(s.address))
 		s.updateListing(now)
 	}
 	s.Promises.DropExpired(s.List)
@@ -209,24 +209,15 @@ func (s *State) RecordAnswer(now Time, addresses []string, err error, askedAt ti
 	return hasChanged
 }
 
-// updateListedAt takes in the latest answer. The earlier answers may have named a former process at the same address, so
-// an answer that lacks the address restarts the count. But a member's age must not fall, since that signals a restart.
-func (s *State) updateListedAt(now Time) {
-	isListed := s.List.Has(s.address)
-	switch {
-	case isListed && !s.wasListed:
-		s.listedAt = now.Uptime
-		s.wasListed = true
-	case !isListed && s.replica == nil:
-		s.wasListed = false
-	}
-}
-
 // MakePromise makes a promise to the sender of r if the sender is resuming, and reports whether that promise is new.
-// An unlisted sender must wait, since the promise could expire before the caches name the sender.
+// An unlisted sender needs a new promise once it is listed, since an earlier one may expire before the caches name it.
 func (s *State) MakePromise(now Time, r *report.Report) (isNew bool) {
 	p := s.PeerAt(r.Address)
-	if !r.Resuming || r.Unlisted || p.PromisedTo == r.Instance {
+	if r.Unlisted {
+		p.PromisedTo = ""
+		return false
+	}
+	if !r.Resuming || p.PromisedTo == r.Instance {
 		return false
 	}
 	p.PromisedTo = r.Instance
