@@ -170,6 +170,7 @@ func TestNewProcessOfAnOldVoterIsNotForgotten(t *testing.T) {
 		for _, restarts := range []bool{false, true} {
 			runInBubble(t, fmt.Sprint(name, "/restarts=", restarts), func(t *testing.T, f *fixture) {
 				a := &restartable{f: f, dir: t.TempDir(), boot: "boot", witness: f.open(9)}
+				a.staysListed = true // otherwise any restart of this instance begins the wait again
 				expiry := time.Now().Add(timing.MaxAnswerAge - age)
 				a.start().answer(1, 2)
 				hear(a.testInstance)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
 // A restarted process must know the members that the former process knew. Otherwise a cached list that lacks them lets it
@@ -19,6 +20,9 @@ func (in *Instance) knownMembersLocked() *dir.KnownMembers {
 		for address, at := range source {
 			promises.Add(address, at)
 		}
+	}
+	for _, address := range in.membersThatMayResumeLocked() {
+		promises.Add(address, in.Uptime())
 	}
 	promises.DropExpired(in.state.List)
 	if len(in.state.Sightings) == 0 && len(promises) == 0 {
@@ -42,6 +46,21 @@ func (in *Instance) knownMembersLocked() *dir.KnownMembers {
 	known.LeaseClock = in.LeaseClock()
 	known.Clock = in.Clock.Now().UnixMilli()
 	return known
+}
+
+// membersThatMayResumeLocked returns the members that could resume without a promise from this instance, if it ended now
+// and left the list. A cached answer from before that end may name this instance, and lack those members.
+func (in *Instance) membersThatMayResumeLocked() []string {
+	s := in.state
+	if s.StaysListed {
+		return nil
+	}
+	pollInterval := timing.SteadyListPolls * in.times.ListPoll
+	return slices.DeleteFunc(s.Sightings.Addresses(), func(address string) bool {
+		namedAt, wasNamed := s.List.NamedAt(address)
+		gapMayBeShort := wasNamed && s.List.AskedAt-namedAt <= in.times.ShortGap+pollInterval
+		return address == s.Address() || !gapMayBeShort
+	})
 }
 
 // loadKnownMembers reads the members and promises that the former process at address has recorded. They can only prevent

@@ -75,6 +75,30 @@ func TestRestartKeepsTheKnownMembers(t *testing.T) {
 	}
 }
 
+// The voters at hosts 3 and 4 have run for an hour, and have just crashed. While this instance is down too, they may resume
+// without it. It then gets a cached list from the time of their restart.
+func TestRestartAllowsForMembersThatHaveResumed(t *testing.T) {
+	for _, gap := range []time.Duration{time.Second, 10 * time.Second} {
+		runInBubble(t, fmt.Sprint("after ", gap), func(t *testing.T, f *fixture) {
+			a := &restartable{f: f, dir: t.TempDir(), boot: "boot", leader: leaderReport(clusterOf(1, 1, 1, 3, 4), 3), witness: f.open(2)}
+			a.start().follow(a.leader)
+			a.invite(1, a.leader)
+			time.Sleep(time.Hour)
+			a.answer(1, 3, 4)
+			a.settle(1)
+			expiry := time.Now().Add(timing.MaxAnswerAge)
+			require.Equal(t, gap == time.Second, a.record().restart(gap).resumes(1))
+			a.settle(1)
+			a.requireWaits("may have restarted")
+
+			a.record().restart(10 * time.Second) // a crash loop does not prolong the wait
+			time.Sleep(time.Until(expiry))
+			a.settle(1)
+			a.requireFounds()
+		})
+	}
+}
+
 // A cached list lacks a new member. Without Join, that member may have bootstrapped a cluster during the restart.
 func TestResumptionBesideAnUnlistedMember(t *testing.T) {
 	for _, tt := range []struct{ join, memberHasJoin bool }{{false, false}, {true, false}, {true, true}} {
