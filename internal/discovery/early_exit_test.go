@@ -115,11 +115,13 @@ func TestRefusalToResumeIsLogged(t *testing.T) {
 }
 
 func TestCrashesAreCounted(t *testing.T) {
-	runInBubble(t, "until a process has run for a minute", func(t *testing.T, f *fixture) {
+	runInBubble(t, "until a process has run for ten minutes", func(t *testing.T, f *fixture) {
 		a := newRestartable(f)
 		require.Zero(t, a.report().Crashes)
 		require.Equal(t, 2, a.restart(0).record().restart(time.Hour).report().Crashes)
-		time.Sleep(timing.ProvenAge)
+		time.Sleep(timing.CrashMemory - time.Second)
+		require.Equal(t, 2, a.report().Crashes)
+		time.Sleep(time.Second)
 		require.Zero(t, a.report().Crashes)
 		require.Equal(t, 1, a.record().restart(0).report().Crashes)
 		require.NoError(t, a.Shutdown(t.Context()))

@@ -13,11 +13,14 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
-// deployBesideACrash returns three proven instances with StaysListed, of which one has just crashed.
+// deployBesideACrash returns three proven instances with StaysListed, of which one has just crashed twice.
 func deployBesideACrash(t *testing.T, sickIndex int) (d *testcluster.Cluster, sick *testcluster.Node) {
 	d = testcluster.New(t, testcluster.Discover(3), func(o *quorumlock.Options) { o.StaysListed = true }).Up()
 	time.Sleep(time.Minute)
 	sick = d.Nodes[sickIndex]
+	d.Crash(sick)
+	sick.Start()
+	time.Sleep(5 * time.Second)
 	d.Crash(sick)
 	return d, sick
 }
@@ -41,8 +44,12 @@ func TestBootstrapBesideAnInstanceThatKeepsResuming(t *testing.T) {
 // The sick instance is the only one whose age survives. It has the lowest address, and has also run for longest.
 func TestRebootedInstancesOutlastACrashLoop(t *testing.T) {
 	testenv.SkipSlow(t)
-	for _, lifetime := range []time.Duration{12 * time.Second, 25 * time.Second} {
-		t.Run(fmt.Sprint("it crashes after ", lifetime), func(t *testing.T) {
+	for _, tt := range []struct{ rebootEnds, lifetime time.Duration }{
+		{5 * time.Second, 12 * time.Second}, // within the grace period
+		{5 * time.Second, 25 * time.Second},
+		{65 * time.Second, 85 * time.Second},
+	} {
+		t.Run(fmt.Sprint("it crashes after ", tt.lifetime), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				d, sick := deployBesideACrash(t, 0)
 				healthy := d.Running()
@@ -50,8 +57,8 @@ func TestRebootedInstancesOutlastACrashLoop(t *testing.T) {
 				time.Sleep(40 * time.Second)
 
 				sick.Start()
-				crashesAt := time.Now().Add(lifetime)
-				time.Sleep(5 * time.Second)
+				crashesAt := time.Now().Add(tt.lifetime)
+				time.Sleep(tt.rebootEnds)
 				for _, in := range healthy {
 					in.BootID += ", rebooted"
 					in.Start()

@@ -65,7 +65,7 @@ func TestPlan(t *testing.T) {
 		{"but not as often", Situation{Members: all{crashed(voter), crashed(ready)}}, nil},
 		{"and not for a newcomer", Situation{Members: all{crashed(voter), young(ready)}}, nil},
 		{"unless it is in a crash loop", Situation{Members: all{crashed(crashed(voter)), young(ready)}}, on(StepPromote, 2)},
-		{"or the other instances can be a quorum", Situation{Members: all{crashed(voter), young(ready), young(ready)}}, on(StepPromote, 2)},
+		{"one crash gives newcomers no majority", Situation{Members: all{crashed(voter), young(ready), young(ready)}}, nil},
 		{"a crash loop takes no only vote", Situation{Members: all{young(voter), crashed(crashed(ready))}}, nil},
 		{"even before it has ever run for a minute", Situation{Members: all{young(voter), crashed(crashed(lessYoung(ready)))}}, nil},
 		{"nor the vote of a rebooted pod", Situation{Members: all{young(voter), young(voter), crashed(crashed(voter))}, RecentVoters: 1}, nil},

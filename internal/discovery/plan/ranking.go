@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
@@ -65,15 +66,11 @@ func (all InstanceInfos) trusted() InstanceInfos {
 	return all.filter(func(m InstanceInfo) bool { return m.isProven() || m.Crashes == 0 })
 }
 
-// oldestAge returns the age beside which younger instances are newcomers. It leaves out an instance that is likelier to
-// crash than they are. That instance would otherwise get the only vote, because its age outlasts its crashes.
+// oldestAge returns the age beside which younger instances are newcomers. It leaves out an instance in a crash loop. That
+// instance would otherwise get the only vote, because its age outlasts its crashes.
 func (all InstanceInfos) oldestAge() (oldest time.Duration) {
-	healthy := all.filter(func(m InstanceInfo) bool { return m.Crashes == 0 })
-	mostAreHealthy := 2*len(healthy) > len(all)
 	for _, m := range all {
-		isInCrashLoop := m.Crashes > 1
-		hasCrashedBesideHealthyMajority := m.Crashes > 0 && mostAreHealthy
-		if !isInCrashLoop && !hasCrashedBesideHealthyMajority {
+		if !report.IsCrashLoop(m.Crashes) {
 			oldest = max(oldest, m.Age+m.ReportAge)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/plan"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
@@ -39,7 +40,9 @@ func cannotFound(s *state.State, now state.Time) bool {
 func defersFounding(s *state.State, now state.Time) bool {
 	// Every instance calls the addresses before the founder, so the founder must be among the first.
 	first := s.List.Addresses[:min(len(s.List.Addresses), plan.MaxReplicas)]
-	if now.Uptime >= timing.ProvenAge || s.HasLeader(now) || !slices.Contains(first, s.Address()) {
+	isInCrashLoop := report.IsCrashLoop(s.RecentCrashes(now))
+	isProven := now.Uptime >= timing.ProvenAge && !isInCrashLoop
+	if isProven || s.HasLeader(now) || !slices.Contains(first, s.Address()) {
 		return false
 	}
 	for _, address := range first {
@@ -48,10 +51,10 @@ func defersFounding(s *state.State, now state.Time) bool {
 		if !canFound {
 			continue
 		}
+		isHealthier := isInCrashLoop && !report.IsCrashLoop(r.Crashes)
+		isAsHealthy := isInCrashLoop == report.IsCrashLoop(r.Crashes)
 		isOlder := s.Peers[address].Uptime(now)-now.Uptime > s.Times.Settle
-		hasCrashedLess := r.Crashes < s.RecentCrashes(now)
-		hasCrashedEqually := r.Crashes == s.RecentCrashes(now)
-		if hasCrashedLess || (hasCrashedEqually && isOlder) {
+		if isHealthier || (isAsHealthy && isOlder) {
 			return true
 		}
 	}
