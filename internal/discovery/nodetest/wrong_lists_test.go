@@ -77,6 +77,9 @@ func TestNoFoundingBesideADelistedCluster(t *testing.T) {
 				requireWaits(added[0], discovery.NameAt(old.Address)+" is running, but is missing")
 				requireHeld()
 				d.Terminate(old)
+				if c.cachedFor < time.Minute { // its own list has lacked it, so it might have been listed again behind a cache
+					time.Sleep(30 * time.Second)
+				}
 				d.AwaitHealthy(foundingTime + 5*time.Second)
 			})
 		})
