@@ -27,9 +27,14 @@ type catchUp struct {
 	isStuck    bool
 }
 
-// observe takes in the state of a non-voter that is not ready, and reports whether the leader should give it up. isNews
+// observe takes in the state of a non-voter, and reports whether the leader should give it up. isNews
 // is true only the first time. state is nil if the member's instance does not report that replica.
 func (w *catchUpWatch) observe(now time.Duration, m report.Member, state *report.ReplicaState) (isStuck, isNews bool) {
+	hasCaughtUp := state != nil && state.Ready
+	if hasCaughtUp { // from then on, only its silence counts
+		delete(w.replicas, m.ID)
+		return false, false
+	}
 	if w.replicas == nil {
 		w.replicas = make(map[uint64]*catchUp)
 		w.givenUp = make(map[string]int)

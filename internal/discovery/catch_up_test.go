@@ -60,3 +60,12 @@ func TestEachReplicaOfAnInstanceGetsMoreTime(t *testing.T) {
 	require.Empty(t, w.replicas)
 	require.Equal(t, catchUpPatience, givenUpAfter(w, 6, opening), "another instance may have the address now")
 }
+
+func TestTimeAsAReadyReplicaIsNoLackOfProgress(t *testing.T) {
+	w := catchUpWatch{leader: watchingLeader, patience: catchUpPatience}
+	m := report.Member{ID: 2, Address: addr(2)}
+	w.observe(0, m, &report.ReplicaState{ID: m.ID})
+	w.observe(time.Second, m, &report.ReplicaState{ID: m.ID, RaftState: report.RaftState{Ready: true}})
+	isStuck, _ := w.observe(time.Hour, m, nil /* state */)
+	require.False(t, isStuck)
+}

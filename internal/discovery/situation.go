@@ -83,12 +83,10 @@ func (l *leadership) isStuckLocked(m report.Member) bool {
 	if r := in.reportFromLocked(m.Address); r != nil && r.Hosts(in.state.Cluster(), m.ID) {
 		replica = r.Replica
 	}
-	if replica != nil && replica.Ready { // describeLocked watches it from then on
-		return false
-	}
 	isStuck, isNews := l.catchUps.observe(in.Uptime(), m, replica)
 	if isNews {
-		in.Log.Warn("a new replica does not catch up: removing it, so that its instance can join again", "replica", m.ID, "address", m.Address)
+		in.Log.Warn("a new replica does not catch up: removing it, so that its instance can join again",
+			"replica", m.ID, "address", m.Address, "instance", in.nameOf(m.Address))
 	}
 	return isStuck
 }
