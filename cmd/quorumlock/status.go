@@ -109,8 +109,11 @@ func formatStatus(all []replicaStatus) string {
 		text += "details: " + api.Printable(line) + "\n"
 	}
 	if best.Ready && best.Voters == 1 && len(best.Instances) > 1 {
-		text += fmt.Sprintf("note: only 1 of %d instances votes, so locking stops if the voter crashes. "+
-			"The cluster gets three voters once three instances have run for a minute\n", len(best.Instances))
+		text += fmt.Sprintf("note: only 1 of %d instances votes, so locking stops if the voter crashes", len(best.Instances))
+		if best.Health == "ok" { // otherwise waiting does not help
+			text += ". The cluster gets three voters once three instances have run for a minute"
+		}
+		text += "\n"
 	}
 	if len(best.Instances) > 0 {
 		text += "\n" + formatMembers(best, 0 /* nameColumn */)

@@ -152,7 +152,8 @@ func (in *Instance) describeNonVotersLocked(addresses []string) health.Message {
 	}
 	if len(silent) > 0 {
 		m := in.describeSilenceLocked(silent)
-		m.Step = cmp.Or(m.Step, "Restart or replace each instance that has crashed or hangs. If it is running, check its network, CPU and disk")
+		m.Step = cmp.Or(m.Step, "Restart or replace each instance that has crashed or hangs. If it is running, check its network, CPU and disk. "+
+			"If it has exited for good, remove it from the discovery list")
 		all = append(all, m)
 	}
 	var problems []string

@@ -155,7 +155,8 @@ func (l *List) Problem(address string) string {
 	case !l.Has(address):
 		return health.Advise(fmt.Sprintf("%s is missing from the discovery list %s", cmp.Or(address, "this machine"), Abbreviate(l.Addresses)),
 			"Allow 30 s for DNS caches to expire. Then check that the list includes instances that are not ready: "+
-				"in Kubernetes, use a headless Service (clusterIP: None) with publishNotReadyAddresses: true")
+				"in Kubernetes, use a headless Service (clusterIP: None) with publishNotReadyAddresses: true. "+
+				"Kubernetes lists a pod only after all its containers have started, and their postStart hooks have ended")
 	}
 	return ""
 }
