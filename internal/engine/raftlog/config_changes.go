@@ -16,11 +16,18 @@ func (s *Store) noteConfigChanges(updates []raftpb.Update) {
 		for j := range u.EntriesToSave {
 			if e := &u.EntriesToSave[j]; e.IsConfigChange() {
 				s.mu.Lock()
-				s.node(raftio.NodeInfo{ShardID: u.ShardID, ReplicaID: u.ReplicaID}).configChangesEnd = e.Index
+				n := s.node(raftio.NodeInfo{ShardID: u.ShardID, ReplicaID: u.ReplicaID})
+				n.configChangesEnd = e.Index
+				n.outlastsLastChange = !isRemovalOf(u.ReplicaID, e)
 				s.mu.Unlock()
 			}
 		}
 	}
+}
+
+func isRemovalOf(replica uint64, e *raftpb.Entry) bool {
+	var change raftpb.ConfigChange
+	return change.Unmarshal(e.Cmd) == nil && change.Type == raftpb.RemoveNode && change.ReplicaID == replica
 }
 
 // hasSavedConfigCommits reports whether the written commit index covers every membership change up to index.
@@ -32,6 +39,15 @@ func (s *Store) hasSavedConfigCommits(shard, replica, index uint64) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica}).hasSavedConfigCommits(index)
+}
+
+// maySendCommit reports whether a leader may send a commit index. A leader that may be removing itself must not wait for
+// the write. It sends nothing once it has applied that removal, so the other voters would never learn of the commit.
+func (s *Store) maySendCommit(shard, replica, index uint64) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	n := s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica})
+	return !n.outlastsLastChange || n.hasSavedConfigCommits(index)
 }
 
 // AwaitConfigCommits waits until a replica would restart with every membership change up to index, which must be

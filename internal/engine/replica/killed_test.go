@@ -102,3 +102,27 @@ func TestLastVoterIsKilledAsSoonAsARemovalIsKnown(t *testing.T) {
 		}
 	}
 }
+
+// The remaining voter needs the vote of the removed leader, until it learns that the removal is committed.
+func TestLeaderOfTwoVotersCommitsItsOwnRemoval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSimulatedReplicas(t, 2)
+		disk := &killableDisk{FS: vfs.Default}
+		c.change(1, func(o *Config) { o.Disk = disk })
+		c.openAll()
+		leaving, last := c.running[1].host.(*Replica).shards[0], c.running[2].host.(*Replica).shards[0]
+		testenv.Eventually(t, "replica 1 leads", func() bool {
+			_ = last.Transfer(testenv.Within(t, electionTimeout), 1)
+			c.settle()
+			leader, _ := leaving.Leader()
+			return leader == 1
+		})
+		m, err := leaving.Membership(t.Context())
+		require.NoError(t, err)
+
+		disk.isSlow.Store(true)
+		_ = leaving.Change(testenv.Within(t, electionTimeout), m.ConfigChangeID, raft.Change{Kind: raft.RemoveMember, Replica: 1}) // it may stop first
+		testenv.Eventually(t, "replica 2 is the only voter", func() bool { return len(last.Members()) == 1 })
+		c.propose(2, "alone")
+	})
+}
