@@ -61,7 +61,7 @@ func (l *leadership) addMembersLocked(s *plan.Situation, memberships []raft.Memb
 				info.Silent = true
 			}
 		}
-		if !info.CaughtUp && l.isStuckLocked(m) {
+		if !m.Voting && l.isStuckLocked(m) {
 			info.Silent = true
 		}
 		s.Members = append(s.Members, info)

@@ -107,3 +107,17 @@ func TestReplicaThatReceivesASnapshotSlowlyIsKept(t *testing.T) {
 		testenv.Eventually(t, "the same replica to catch up", first.Manager.IsReady)
 	})
 }
+
+func TestNonVoterThatHasCaughtUpKeepsItsReplicaThroughARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(2)).Up()
+		time.Sleep(time.Minute)
+		nonVoter := d.Except(d.Voters()...)[0]
+		id := nonVoter.Status().ReplicaID
+		d.Crash(nonVoter)
+		time.Sleep(2 * time.Second)
+		nonVoter.Start()
+		time.Sleep(15 * time.Second)
+		require.Equal(t, id, nonVoter.Status().ReplicaID)
+	})
+}
