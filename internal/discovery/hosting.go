@@ -36,7 +36,7 @@ type hosted struct {
 	reopening *dir.ReplicaRecord // of the former process, until the replica has opened or failed to
 	attempts  int                // see dir.ReplicaRecord
 	resumed   *dir.ReplicaRecord // of the former process; nil for a new replica
-	fullSince time.Duration      // the uptime at which the resumption first met a full volume, or 0
+	fullSince time.Duration      // the uptime at which the resumption met a full volume; 0 before, and once the replica is ready
 	newcomers []uint64           // as last passed to the replica
 	drainErr  error
 	isLast    bool // the instance is shutting down, and no other can take the only vote
@@ -236,6 +236,7 @@ func (in *Instance) updateState(h *hosted, view report.RaftState, led *report.Su
 	if view.Ready {
 		in.state.HostErr = nil
 		in.hostBackoff.Reset()
+		h.fullSince = 0
 	}
 	hasChanged := in.state.UpdateReplica(now, h.Replica, view)
 	if hasChanged {

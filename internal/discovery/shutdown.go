@@ -61,11 +61,15 @@ func (in *Instance) handOverVote(ctx context.Context) error {
 	in.mu.Unlock()
 	for start := in.Uptime(); h != nil; {
 		in.mu.Lock()
+		if in.hosted != nil && in.hosted.ID == h.ID { // a replica that waits for space is opened anew at each attempt
+			h = in.hosted
+		}
+		hasStopped := proc.IsClosed(h.done) || h.ctx.Err() != nil
 		drainErr := h.drainErr
 		isPointless := h.isLast || !in.state.IsEstablished() || in.Uptime()-in.state.QuorumAt() > in.silenceLimit()
 		in.mu.Unlock()
 		switch {
-		case proc.IsClosed(h.done), h.ctx.Err() != nil:
+		case hasStopped:
 			return drainErr
 		case isPointless:
 			return nil

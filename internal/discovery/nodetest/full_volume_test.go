@@ -78,3 +78,23 @@ func TestLogThatLosesRecordsDuringTheWaitForSpaceIsNotResumed(t *testing.T) {
 		require.NotEqual(t, id, in.Status().ClusterID)
 	})
 }
+
+func TestSecondLackOfSpaceGetsAWaitOfItsOwn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		in, disk := upOnFillingDisk(t, "volume")
+		id := in.Status().ClusterID
+		in.Cluster.Crash(in)
+		disk.FillAfter(0)
+		in.Start()
+		time.Sleep(time.Second)
+		disk.Free()
+		time.Sleep(10 * time.Second)
+
+		disk.FillAfter(0)
+		_, err := in.Acquire(testenv.Within(t, 300*time.Millisecond), "name")
+		require.Error(t, err)
+		disk.Free()
+		in.RequireLocks(5 * time.Second)
+		require.Equal(t, id, in.Status().ClusterID)
+	})
+}
