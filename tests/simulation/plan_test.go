@@ -134,7 +134,7 @@ type Event struct {
 	Seed    uint64
 }
 
-// releasedLevels are the feature levels of the releases a7f6501, cee3eef, 0652077 and 6691710f. 21f55865 has level 11 too.
+// releasedLevels are the feature levels of the releases a7f6501, cee3eef, 0652077 and 6691710f. 21f55865 and afb84e41 have level 11 too.
 var releasedLevels = []byte{3, 8, 10, 11}
 
 // quotaHolds is the bound of every quota.
