@@ -3,7 +3,7 @@ module github.com/quorumlock/quorumlock/tracing
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorumlock v0.0.0-20270104131603-09c6a77394bf
+	github.com/quorumlock/quorumlock v0.0.0-20270104181014-dbf16182b545
 	github.com/stretchr/testify v1.12.1
 	go.opentelemetry.io/otel v1.47.0
 	go.opentelemetry.io/otel/sdk v1.47.0
