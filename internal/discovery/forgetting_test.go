@@ -80,6 +80,7 @@ func TestRestartKeepsAPromise(t *testing.T) {
 	} {
 		runInBubble(t, name, func(t *testing.T, f *fixture) {
 			a := &restartable{f: f, dir: t.TempDir(), boot: "boot", leader: leaderReport(clusterOf(1, 1, 3), 3), witness: f.open(2)}
+			a.staysListed = true // otherwise any restart of this instance begins the wait again
 			a.start()
 			if tt.promisedTo == 3 {
 				a.follow(a.leader)

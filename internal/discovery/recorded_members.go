@@ -22,7 +22,7 @@ func (in *Instance) knownMembersLocked() *dir.KnownMembers {
 		}
 	}
 	for _, address := range in.membersThatMayResumeLocked() {
-		promises.Add(address, in.Uptime())
+		promises.Add(address, in.Uptime()+in.times.ShortGap) // the list may name this instance for a moment after its end
 	}
 	promises.DropExpired(in.state.List)
 	if len(in.state.Sightings) == 0 && len(promises) == 0 {
@@ -89,7 +89,7 @@ func (in *Instance) loadKnownMembers(address string) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for promisedTo, age := range known.Promises {
-		in.state.FormerPromises.Add(promisedTo, listedAt(age))
+		in.state.FormerPromises.Add(promisedTo, min(listedAt(age), in.Uptime()))
 	}
 	for _, m := range known.Members {
 		in.state.Sightings.AddRecorded(list.Member{Cluster: &m.Cluster, ID: m.ID, Address: m.Address, Since: listedAt(m.Age), MayFound: m.MayFound})

@@ -59,6 +59,7 @@ func TestRestartKeepsTheKnownMembers(t *testing.T) {
 	} {
 		runInBubble(t, name, func(t *testing.T, f *fixture) {
 			a := &restartable{f: f, dir: t.TempDir(), boot: "boot", leader: leaderReport(clusterOf(1, 1, 1, 3, 4), 3), witness: f.open(2)}
+			a.staysListed = true // otherwise any restart of this instance begins the wait again
 			a.start().follow(a.leader)
 			restart(a)
 			a.settle(1)
@@ -86,14 +87,18 @@ func TestRestartAllowsForMembersThatHaveResumed(t *testing.T) {
 			time.Sleep(time.Hour)
 			a.answer(1, 3, 4)
 			a.settle(1)
-			expiry := time.Now().Add(timing.MaxAnswerAge)
+			expiry := time.Now().Add(min(gap, a.times.ShortGap) + timing.MaxAnswerAge)
 			require.Equal(t, gap == time.Second, a.record().restart(gap).resumes(1))
 			a.settle(1)
 			a.requireWaits("may have restarted")
 
-			a.record().restart(10 * time.Second) // a crash loop does not prolong the wait
-			time.Sleep(time.Until(expiry))
+			a.record().restart(5 * time.Second) // a crash loop does not prolong the wait
 			a.settle(1)
+			time.Sleep(time.Until(expiry) - time.Millisecond)
+			a.answer(1)
+			a.requireWaits("may have restarted")
+			time.Sleep(2 * time.Millisecond)
+			a.answer(1)
 			a.requireFounds()
 		})
 	}

@@ -10,6 +10,7 @@ import (
 type KnownMembers struct {
 	Members []KnownMember `json:"members"`
 	// Promises has, by address, the age of each promise that still binds. The address need not be a member's.
+	// A negative age means that the promise begins after the record, or at the start of the next process if that is sooner.
 	Promises map[string]time.Duration `json:"promises,omitempty"`
 
 	// FromListing says that the ages count from the listing. Release afb84e41 omits it, and counts from the start of a process.
