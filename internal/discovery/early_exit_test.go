@@ -3,6 +3,7 @@
 package discovery
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -115,16 +116,25 @@ func TestRefusalToResumeIsLogged(t *testing.T) {
 }
 
 func TestCrashesAreCounted(t *testing.T) {
-	runInBubble(t, "until a process has run for ten minutes", func(t *testing.T, f *fixture) {
+	runInBubble(t, "until a process has run for a minute", func(t *testing.T, f *fixture) {
 		a := newRestartable(f)
 		require.Zero(t, a.report().Crashes)
 		require.Equal(t, 2, a.restart(0).record().restart(time.Hour).report().Crashes)
-		time.Sleep(timing.CrashMemory - time.Second)
-		require.Equal(t, 2, a.report().Crashes)
-		time.Sleep(time.Second)
+		time.Sleep(timing.ProvenAge)
 		require.Zero(t, a.report().Crashes)
 		require.Equal(t, 1, a.record().restart(0).report().Crashes)
 		require.NoError(t, a.Shutdown(t.Context()))
 		require.Zero(t, a.start().report().Crashes)
 	})
+	for lifetime, recovery := range map[time.Duration]time.Duration{70 * time.Second: 140 * time.Second, time.Hour: timing.CrashMemory} {
+		runInBubble(t, fmt.Sprint("and for longer after a process that ran for ", lifetime), func(t *testing.T, f *fixture) {
+			a := newRestartable(f).restart(0)
+			time.Sleep(lifetime)
+			a.record().restart(0)
+			time.Sleep(recovery - time.Second)
+			require.NotZero(t, a.report().Crashes)
+			time.Sleep(2 * time.Second)
+			require.Zero(t, a.report().Crashes)
+		})
+	}
 }

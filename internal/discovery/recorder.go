@@ -75,6 +75,7 @@ func (in *Instance) loadRecord(address string) {
 	}
 	if r.Age != 0 {
 		in.state.Crashes = r.Crashes + 1
+		in.state.FormerUptime = r.Uptime
 	}
 	if r.Replica == nil {
 		return
@@ -111,6 +112,7 @@ func (in *Instance) writeRecord() error {
 	r := dir.Record{
 		Owner:   in.owner(in.state.Address()),
 		Age:     in.ageLocked(),
+		Uptime:  in.Uptime(),
 		Crashes: in.state.RecentCrashes(in.now()),
 		Keys:    in.keysLocked(),
 		Replica: in.replicaRecordLocked(),

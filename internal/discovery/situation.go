@@ -76,7 +76,7 @@ func (l *leadership) addMembersLocked(s *plan.Situation, memberships []raft.Memb
 	}
 }
 
-// isStuckLocked reports whether a non-voter has stopped catching up before it was ever ready.
+// isStuckLocked reports whether a non-voter is not ready, and has stopped catching up.
 func (l *leadership) isStuckLocked(m report.Member) bool {
 	in := l.in
 	var replica *report.ReplicaState

@@ -32,6 +32,7 @@ type Record struct {
 
 	Age     time.Duration  `json:"age"`               // 0 after Shutdown
 	Crashes int            `json:"crashes,omitempty"` // see report.Report
+	Uptime  time.Duration  `json:"uptime,omitempty"`  // release afb84e41 omits it
 	Keys    []string       `json:"keys,omitempty"`    // see discovery.Client
 	Replica *ReplicaRecord `json:"replica,omitempty"`
 	Known   *KnownMembers  `json:"known,omitempty"`

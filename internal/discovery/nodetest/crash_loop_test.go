@@ -14,13 +14,13 @@ import (
 )
 
 // deployBesideACrash returns three proven instances with StaysListed, of which one has just crashed twice.
-func deployBesideACrash(t *testing.T, sickIndex int) (d *testcluster.Cluster, sick *testcluster.Node) {
+func deployBesideACrash(t *testing.T, sickIndex int, lifetime time.Duration) (d *testcluster.Cluster, sick *testcluster.Node) {
 	d = testcluster.New(t, testcluster.Discover(3), func(o *quorumlock.Options) { o.StaysListed = true }).Up()
 	time.Sleep(time.Minute)
 	sick = d.Nodes[sickIndex]
 	d.Crash(sick)
 	sick.Start()
-	time.Sleep(5 * time.Second)
+	time.Sleep(lifetime)
 	d.Crash(sick)
 	return d, sick
 }
@@ -29,7 +29,7 @@ func deployBesideACrash(t *testing.T, sickIndex int) (d *testcluster.Cluster, si
 func TestBootstrapBesideAnInstanceThatKeepsResuming(t *testing.T) {
 	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
-		d, sick := deployBesideACrash(t, 2)
+		d, sick := deployBesideACrash(t, 2, 8*time.Second)
 		d.Kill(d.Running()...)
 		healthy := d.Add(2)
 		time.Sleep(40 * time.Second)
@@ -51,7 +51,7 @@ func TestRebootedInstancesOutlastACrashLoop(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint("it crashes after ", tt.lifetime), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d, sick := deployBesideACrash(t, 0)
+				d, sick := deployBesideACrash(t, 0, tt.lifetime)
 				healthy := d.Running()
 				d.Crash(healthy...)
 				time.Sleep(40 * time.Second)

@@ -19,6 +19,7 @@ func TestFounder(t *testing.T) {
 		{"the older process follows a single crash", func(in *instance) { in.from(2).Crashes = 1 }, addr(2)},
 		{"a process in a crash loop defers to a newer process", func(in *instance) {
 			in.Crashes = 2
+			in.FormerUptime = timing.ProvenAge
 			in.wait(timing.ProvenAge)
 			in.from(2).Uptime = 0
 		}, addr(2)},

@@ -70,13 +70,16 @@ type State struct {
 
 	// The caller sets these fields. They need no revision, since an instance checks its own obstacles when it accepts.
 	Label      report.Label
-	Crashes    int           // of the former processes in a row; see RecentCrashes
 	Leaving    bool          // Shutdown was called
 	AddressErr error         // why there is no address, or why the address is not this instance's alone
 	HasLostIP  bool          // the machine no longer has the instance's IP address
 	HostErr    error         // why the last replica has failed
 	HostAfter  time.Duration // the instance hosts no other replica until then
 	Pause      Pause
+
+	// The caller sets these fields from the record of a former process that has crashed. See RecentCrashes.
+	Crashes      int // of the former processes in a row
+	FormerUptime time.Duration
 }
 
 // New returns the state of a process that has just started. It is Searching, and has no address.
@@ -114,9 +117,10 @@ func (s *State) Address() string { return s.address }
 func (s *State) AbsentAt() time.Duration { return s.absentAt }
 
 // RecentCrashes returns how many processes in a row have ended on the instance's directory without Shutdown. The count
-// starts again once a process has run for timing.CrashMemory.
+// starts again once a process has run twice as long as its predecessor, within the bounds of package timing.
 func (s *State) RecentCrashes(now Time) int {
-	if now.Uptime >= timing.CrashMemory {
+	recoveredAt := min(max(2*s.FormerUptime, timing.ProvenAge), timing.CrashMemory)
+	if now.Uptime >= recoveredAt {
 		return 0
 	}
 	return s.Crashes
