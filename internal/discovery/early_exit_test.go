@@ -126,15 +126,18 @@ func TestCrashesAreCounted(t *testing.T) {
 		require.NoError(t, a.Shutdown(t.Context()))
 		require.Zero(t, a.start().report().Crashes)
 	})
-	for lifetime, recovery := range map[time.Duration]time.Duration{70 * time.Second: 140 * time.Second, time.Hour: timing.CrashMemory} {
-		runInBubble(t, fmt.Sprint("and for longer after a process that ran for ", lifetime), func(t *testing.T, f *fixture) {
-			a := newRestartable(f).restart(0)
-			time.Sleep(lifetime)
-			a.record().restart(0)
+	for lifetime, recovery := range map[time.Duration]time.Duration{70 * time.Second: 140 * time.Second, 8 * time.Minute: timing.CrashMemory} {
+		runInBubble(t, fmt.Sprint("a crash loop lasts longer after a process that ran for ", lifetime), func(t *testing.T, f *fixture) {
+			a := newRestartable(f)
+			for range 2 {
+				time.Sleep(lifetime)
+				a.record().restart(0)
+			}
 			time.Sleep(recovery - time.Second)
-			require.NotZero(t, a.report().Crashes)
+			require.True(t, a.report().InCrashLoop)
+			require.Zero(t, a.report().Crashes, "an instance that has just crashed must rank lower")
 			time.Sleep(2 * time.Second)
-			require.Zero(t, a.report().Crashes)
+			require.False(t, a.report().InCrashLoop)
 		})
 	}
 }

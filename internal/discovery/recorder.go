@@ -113,7 +113,7 @@ func (in *Instance) writeRecord() error {
 		Owner:   in.owner(in.state.Address()),
 		Age:     in.ageLocked(),
 		Uptime:  in.Uptime(),
-		Crashes: in.state.RecentCrashes(in.now()),
+		Crashes: in.state.CrashesInARow(in.now()),
 		Keys:    in.keysLocked(),
 		Replica: in.replicaRecordLocked(),
 		Known:   in.knownMembersLocked(),

@@ -171,6 +171,7 @@ func (l *leadership) describeInstanceLocked(address string) plan.InstanceInfo {
 		info.Age = max(r.Age, r.Uptime)
 		info.NeedsVote = r.NeedsVote()
 		info.Crashes = r.Crashes
+		info.InCrashLoop = r.InCrashLoop
 	}
 	return info
 }

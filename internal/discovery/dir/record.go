@@ -31,7 +31,7 @@ type Record struct {
 	Stamp  string `json:"stamp"` // see stampPaths
 
 	Age     time.Duration  `json:"age"`               // 0 after Shutdown
-	Crashes int            `json:"crashes,omitempty"` // see report.Report
+	Crashes int            `json:"crashes,omitempty"` // see state.State.CrashesInARow
 	Uptime  time.Duration  `json:"uptime,omitempty"`  // release afb84e41 omits it
 	Keys    []string       `json:"keys,omitempty"`    // see discovery.Client
 	Replica *ReplicaRecord `json:"replica,omitempty"`

@@ -29,7 +29,11 @@ func TestPlan(t *testing.T) {
 	young := func(m InstanceInfo) InstanceInfo { m.Age = 10 * time.Second; return m }
 	lessYoung := func(m InstanceInfo) InstanceInfo { m.Age = 40 * time.Second; return m }
 	late := func(m InstanceInfo) InstanceInfo { m.Late = true; return m }
-	crashed := func(m InstanceInfo) InstanceInfo { m.Crashes++; return m }
+	crashed := func(m InstanceInfo) InstanceInfo {
+		m.Crashes++
+		m.InCrashLoop = m.Crashes > 1
+		return m
+	}
 	on := func(kind StepKind, id uint64) []Step { return []Step{{Kind: kind, ID: id}} }
 	invite := func(c InstanceInfo) []Step { return []Step{{Kind: StepInvite, Address: c.Address}} }
 	older.Machine, newer.Machine = "a", "a"
@@ -62,6 +66,7 @@ func TestPlan(t *testing.T) {
 		{"unless that voter crashes too", Situation{Members: all{crashed(lessYoung(voter)), crashed(young(voter)), crashed(young(voter))}, RecentVoters: 3}, nil},
 		{"the only vote leaves a process that has crashed", Situation{Members: all{crashed(voter), ready}}, on(StepPromote, 2)},
 		{"or has crashed more often", Situation{Members: all{crashed(crashed(voter)), crashed(ready)}}, on(StepPromote, 2)},
+		{"or more lately", Situation{Members: all{crashed(voter), {Age: time.Hour, CaughtUp: true, InCrashLoop: true}}}, on(StepPromote, 2)},
 		{"but not as often", Situation{Members: all{crashed(voter), crashed(ready)}}, nil},
 		{"and not for a newcomer", Situation{Members: all{crashed(voter), young(ready)}}, nil},
 		{"unless it is in a crash loop", Situation{Members: all{crashed(crashed(voter)), young(ready)}}, on(StepPromote, 2)},

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
@@ -14,11 +13,12 @@ type InstanceInfo struct {
 	ID                     uint64 // 0 for a candidate
 	Address, Zone, Machine string
 
-	Age       time.Duration // in its latest report; 0 if there is none
-	ReportAge time.Duration // the time since that report
-	newcomer  bool
-	Crashes   int  // see report.Crashes
-	NeedsVote bool // see report.NeedsVote
+	Age         time.Duration // in its latest report; 0 if there is none
+	ReportAge   time.Duration // the time since that report
+	newcomer    bool
+	Crashes     int // see report.Crashes
+	InCrashLoop bool
+	NeedsVote   bool // see report.NeedsVote
 
 	Voting   bool // it votes in every group
 	CaughtUp bool
@@ -70,7 +70,7 @@ func (all InstanceInfos) trusted() InstanceInfos {
 // instance would otherwise get the only vote, because its age outlasts its crashes.
 func (all InstanceInfos) oldestAge() (oldest time.Duration) {
 	for _, m := range all {
-		if !report.IsCrashLoop(m.Crashes) {
+		if !m.InCrashLoop {
 			oldest = max(oldest, m.Age+m.ReportAge)
 		}
 	}

@@ -29,6 +29,8 @@ type Report struct {
 
 	// ListedFor is the time for which its answers have named the instance, and is never 0. Release afb84e41 omits it too.
 	ListedFor time.Duration `json:"listed_for,omitempty"`
+	// InCrashLoop can outlast Crashes, which covers only the first minute of a process. Release afb84e41 omits it too.
+	InCrashLoop bool `json:"in_crash_loop,omitempty"`
 
 	Leaving     bool `json:"leaving,omitempty"`     // the instance is shutting down
 	Hurried     bool `json:"hurried,omitempty"`     // its Shutdown is running out of time; release 21f55865 ignores this
@@ -64,10 +66,6 @@ type Report struct {
 	Clock      int64 `json:"clock,omitempty"`       // its wall clock
 	AgreedTime int64 `json:"agreed_time,omitempty"` // the time on which most clocks agree, if they do
 }
-
-// IsCrashLoop reports whether an instance with this value of Report.Crashes is likely to crash again. A single crash may
-// have had an outside cause.
-func IsCrashLoop(crashes int) bool { return crashes > 1 }
 
 // Name names the instance in a message.
 func (r *Report) Name() string { return r.Label.At(r.Address) }

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/plan"
-	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
@@ -40,7 +39,7 @@ func cannotFound(s *state.State, now state.Time) bool {
 func defersFounding(s *state.State, now state.Time) bool {
 	// Every instance calls the addresses before the founder, so the founder must be among the first.
 	first := s.List.Addresses[:min(len(s.List.Addresses), plan.MaxReplicas)]
-	isInCrashLoop := report.IsCrashLoop(s.RecentCrashes(now))
+	isInCrashLoop := s.IsInCrashLoop(now)
 	isProven := now.Uptime >= timing.ProvenAge && !isInCrashLoop
 	if isProven || s.HasLeader(now) || !slices.Contains(first, s.Address()) {
 		return false
@@ -51,8 +50,8 @@ func defersFounding(s *state.State, now state.Time) bool {
 		if !canFound {
 			continue
 		}
-		isHealthier := isInCrashLoop && !report.IsCrashLoop(r.Crashes)
-		isAsHealthy := isInCrashLoop == report.IsCrashLoop(r.Crashes)
+		isHealthier := isInCrashLoop && !r.InCrashLoop
+		isAsHealthy := isInCrashLoop == r.InCrashLoop
 		isOlder := s.Peers[address].Uptime(now)-now.Uptime > s.Times.Settle
 		if isHealthier || (isAsHealthy && isOlder) {
 			return true

@@ -15,7 +15,7 @@ func TestFounder(t *testing.T) {
 	check(t, host2IsOlder, func(in *instance) string { return Founder(in.State, in.now) }, []row[string]{
 		{"a new process defers to an older process", nil, addr(2)},
 		{"both have started together", func(in *instance) { in.from(2).Uptime = in.now.Uptime + times.Settle }, addr(1)},
-		{"the older process is in a crash loop", func(in *instance) { in.from(2).Crashes = 2 }, addr(1)},
+		{"the older process is in a crash loop", func(in *instance) { in.from(2).InCrashLoop = true }, addr(1)},
 		{"the older process follows a single crash", func(in *instance) { in.from(2).Crashes = 1 }, addr(2)},
 		{"a process in a crash loop defers to a newer process", func(in *instance) {
 			in.Crashes = 2

@@ -13,9 +13,11 @@ func OwnReport(s *state.State, now state.Time) *report.Report {
 		Label:    s.Label,
 		Address:  s.Address(),
 		Uptime:   now.Uptime,
-		Crashes:  s.RecentCrashes(now),
 		Clock:    now.Wall.UnixMilli(),
 		Groups:   s.Groups,
+
+		Crashes:     s.RecentCrashes(now),
+		InCrashLoop: s.IsInCrashLoop(now),
 
 		Cluster: s.Cluster(),
 		Replica: s.ReplicaState(now),

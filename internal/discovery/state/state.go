@@ -77,7 +77,7 @@ type State struct {
 	HostAfter  time.Duration // the instance hosts no other replica until then
 	Pause      Pause
 
-	// The caller sets these fields from the record of a former process that has crashed. See RecentCrashes.
+	// The caller sets these fields from the record of a former process that has crashed. See crashes.go.
 	Crashes      int // of the former processes in a row
 	FormerUptime time.Duration
 }
@@ -115,16 +115,6 @@ func (s *State) Address() string { return s.address }
 
 // AbsentAt returns when the instance was last unlisted or paused, and so may have missed a founding.
 func (s *State) AbsentAt() time.Duration { return s.absentAt }
-
-// RecentCrashes returns how many processes in a row have ended on the instance's directory without Shutdown. The count
-// starts again once a process has run twice as long as its predecessor, within the bounds of package timing.
-func (s *State) RecentCrashes(now Time) int {
-	recoveredAt := min(max(2*s.FormerUptime, timing.ProvenAge), timing.CrashMemory)
-	if now.Uptime >= recoveredAt {
-		return 0
-	}
-	return s.Crashes
-}
 
 // ListProblem says what keeps the instance from finding itself in the list, or returns "".
 func (s *State) ListProblem() string {
