@@ -71,6 +71,8 @@ func TestPlan(t *testing.T) {
 		{"and not for a newcomer", Situation{Members: all{crashed(voter), young(ready)}}, nil},
 		{"unless it is in a crash loop", Situation{Members: all{crashed(crashed(voter)), young(ready)}}, on(StepPromote, 2)},
 		{"one crash gives newcomers no majority", Situation{Members: all{crashed(voter), young(ready), young(ready)}}, nil},
+		{"but takes no vote from them", Situation{Members: all{young(voter), crashed(ready)}}, nil},
+		{"so rebooted pods get three votes", Situation{Members: all{young(voter), crashed(voter), young(ready)}, RecentVoters: 2}, on(StepPromote, 3)},
 		{"a crash loop takes no only vote", Situation{Members: all{young(voter), crashed(crashed(ready))}}, nil},
 		{"even before it has ever run for a minute", Situation{Members: all{young(voter), crashed(crashed(lessYoung(ready)))}}, nil},
 		{"nor the vote of a rebooted pod", Situation{Members: all{young(voter), young(voter), crashed(crashed(voter))}, RecentVoters: 1}, nil},

@@ -66,11 +66,14 @@ func (all InstanceInfos) trusted() InstanceInfos {
 	return all.filter(func(m InstanceInfo) bool { return m.isProven() || m.Crashes == 0 })
 }
 
-// oldestAge returns the age beside which younger instances are newcomers. It leaves out an instance in a crash loop. That
-// instance would otherwise get the only vote, because its age outlasts its crashes.
+// oldestAge returns the age beside which younger instances are newcomers. The age of an instance outlasts its crashes,
+// so an instance that keeps crashing would get the only vote. After a single crash it may keep the vote that it has,
+// but must not take the vote of a healthy voter.
 func (all InstanceInfos) oldestAge() (oldest time.Duration) {
+	hasHealthyVoter := all.Has(func(m InstanceInfo) bool { return m.Voting && m.Crashes == 0 })
 	for _, m := range all {
-		if !m.InCrashLoop {
+		isRiskierThanAVoter := m.Crashes > 0 && hasHealthyVoter
+		if !m.InCrashLoop && !isRiskierThanAVoter {
 			oldest = max(oldest, m.Age+m.ReportAge)
 		}
 	}

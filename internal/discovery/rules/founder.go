@@ -2,6 +2,7 @@ package rules
 
 import (
 	"slices"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
@@ -44,6 +45,7 @@ func defersFounding(s *state.State, now state.Time) bool {
 	if isProven || s.HasLeader(now) || !slices.Contains(first, s.Address()) {
 		return false
 	}
+	ownSeniority := seniority(s, now.Uptime, s.RecentCrashes(now))
 	for _, address := range first {
 		r := s.ReportFrom(now, address)
 		canFound := r != nil && !r.CannotFound && r.ChecksRivals() // a founder of release 6691710f lacks several safeguards
@@ -52,12 +54,20 @@ func defersFounding(s *state.State, now state.Time) bool {
 		}
 		isHealthier := isInCrashLoop && !r.InCrashLoop
 		isAsHealthy := isInCrashLoop == r.InCrashLoop
-		isOlder := s.Peers[address].Uptime(now)-now.Uptime > s.Times.Settle
+		isOlder := seniority(s, s.Peers[address].Uptime(now), r.Crashes)-ownSeniority > s.Times.Settle
 		if isHealthier || (isAsHealthy && isOlder) {
 			return true
 		}
 	}
 	return false
+}
+
+// seniority returns the uptime by which a process ranks as a founder.
+func seniority(s *state.State, uptime time.Duration, recentCrashes int) time.Duration {
+	if recentCrashes > 0 {
+		return uptime - s.Times.CrashPenalty
+	}
+	return uptime
 }
 
 // IsFounder reports whether it falls to this instance to found a cluster.

@@ -17,6 +17,15 @@ func TestFounder(t *testing.T) {
 		{"both have started together", func(in *instance) { in.from(2).Uptime = in.now.Uptime + times.Settle }, addr(1)},
 		{"the older process is in a crash loop", func(in *instance) { in.from(2).InCrashLoop = true }, addr(1)},
 		{"the older process follows a single crash", func(in *instance) { in.from(2).Crashes = 1 }, addr(2)},
+		{"a process that follows a crash defers to one that has started with it", func(in *instance) {
+			in.Crashes = 1
+			in.from(2).Uptime = in.now.Uptime
+		}, addr(2)},
+		{"but not to a much newer process", func(in *instance) {
+			in.Crashes = 1
+			in.wait(times.CrashPenalty)
+			in.from(2).Uptime = 0
+		}, addr(1)},
 		{"a process in a crash loop defers to a newer process", func(in *instance) {
 			in.Crashes = 2
 			in.FormerUptime = timing.ProvenAge

@@ -122,6 +122,9 @@ type Times struct {
 	// the responses to a proposal, for the lookup of a name, and for a vote to be handed over. An instance assumes for as
 	// long that its silent cluster may still be running.
 	Stuck time.Duration
+	// CrashPenalty is deducted from the uptime of a process that follows a crash, when the founder is chosen. It decides
+	// between processes that have started within about one grace period.
+	CrashPenalty time.Duration
 	// ForcedMove is how long a voter stays at an unlisted address. It first waits for the caches, and then for a handover.
 	ForcedMove time.Duration
 	// RolloutWait is how long only silent addresses must block a founding before a probe passes. By then the list has dropped
@@ -167,6 +170,7 @@ func Derive(e *proc.Env) Times {
 		Unreachable:    unreachable,
 		Patience:       2 * unreachable,
 		Stuck:          stuck,
+		CrashPenalty:   10 * unit,
 		ForcedMove:     MaxAnswerAge + stuck,
 		RolloutWait:    MaxAnswerAge + notice,
 		MinHostBackoff: 5 * unit,
