@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/quorumlock/quorumlock"
 )
 
 // The goals of a Deployment, which docs/KUBERNETES.md gives for users.
@@ -255,8 +257,15 @@ func (c *controller) awaitBadQuorum(old []*kubePod) bool {
 		isBad := func(address string) bool {
 			return slices.ContainsFunc(bad, func(p *kubePod) bool { return p.address == address })
 		}
+		needsBadPods := func(s quorumlock.Status) bool { return len(s.Voters) > 0 && 2*countVoters(s, isBad) >= len(s.Voters) }
 		for _, l := range c.living(kindInstance) {
-			if s := l.node.Status(); len(s.Voters) > 0 && 2*countVoters(s, isBad) >= len(s.Voters) {
+			s := l.node.Status()
+			// A leader cannot announce the removal that has cost its quorum, but its health has the voters in its log.
+			inLog := quorumlock.Status{Voters: make(map[uint64]string)}
+			for _, r := range s.Health.Replicas {
+				inLog.Voters[r.ID] = r.Address
+			}
+			if needsBadPods(s) || needsBadPods(inLog) {
 				return true
 			}
 		}
