@@ -30,6 +30,7 @@ func TestFastHoldOutlastsAStarvedReader(t *testing.T) {
 					return frame
 				})(l.NewRoute(order[0]).Dial))
 				require.NoError(t, err)
+				defer simtest.Elapse(c.period) // an attempt to connect may still be in the delay above, which ignores Close
 				defer client.Close()
 				h := simtest.Acquired(t, client, simtest.NameInSlot(0, 0))
 				simtest.Elapse(15 * time.Second)
