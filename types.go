@@ -185,7 +185,7 @@ type ReplicaHealth = locktype.ReplicaHealth
 //   - Grants and Refusals count acquires by their outcome, and Lost counts lost holds. Busiest lists the most requested
 //     names.
 //   - Waits and Holds are histograms of how long acquires waited and how long locks were held, in microseconds.
-//   - Jobs and Elections describe this process's scheduled jobs and elections, by name.
+//   - Jobs, Elections and Spreads describe this process's scheduled jobs, elections and spreads, by name.
 //   - LateRenewals counts renewals that were overdue, and Expiries counts the expired sessions of all processes.
 //   - LeaderChanges and MemberChanges count changes in the cluster. Foundings counts the clusters that this instance
 //     has helped to bootstrap, and Founded is when its current cluster began to grant locks.
@@ -251,6 +251,13 @@ type JobStats = locktype.JobStats
 // Leading reports whether this process is the leader. Failures counts the terms that were lost, or that ended with an
 // error of the function or the health check. [locktype.ElectionStats] has the declaration.
 type ElectionStats = locktype.ElectionStats
+
+// SpreadStats describe this process's part in a spread (election.Spread).
+//
+// Keys is the length of this process's list. Leading counts the keys whose lock it holds, and Failing counts those whose
+// function keeps failing. Leaderless counts the listed keys that no process holds. ListFailing reports that the list cannot
+// be read. Failures counts the terms that were lost or have failed. [locktype.SpreadStats] has the declaration.
+type SpreadStats = locktype.SpreadStats
 
 // A Histogram counts values in buckets whose bounds are powers of two.
 //

@@ -25,6 +25,13 @@ const logFlushTimeout = time.Second
 // After that the release continues in the background.
 const releaseTimeout = 5 * time.Second
 
+// These phrases say in the node's warning why an election is failing. An election that all candidates have left has no
+// lock, so the dashboard would not show it without the warning.
+const (
+	functionFailed   = "its function has failed"
+	healthCheckFails = "its health check fails"
+)
+
 // Run campaigns (waits for the named lock), calls the lead function for one term (while it holds the lock), and repeats
 // that until ctx ends or the function stops it.
 //
@@ -85,6 +92,7 @@ type runner struct {
 	lead func(context.Context, *Term) error
 	config
 	backoff backoff.Exponential // delays after consecutive failed campaigns
+	lastErr error               // the last error of the lead function
 }
 
 // An action is what Run does after a campaign.
@@ -204,6 +212,7 @@ func (r *runner) nextAction(ctx context.Context, t *Term, err error) (action, er
 		return actionBackOff, nil
 	case r.retry:
 		r.log.Error("function failed", "err", err)
+		r.lastErr = err
 		return actionRetry, nil
 	}
 	return actionStop, err
@@ -254,7 +263,7 @@ func (r *runner) reportIfStuck(t *Term, returned <-chan struct{}) {
 // It returns an error when ctx ends.
 func (r *runner) waitBackoff(ctx context.Context, next action, elapsed time.Duration) error {
 	if next == actionRetry {
-		defer r.warn("its function has failed in this process, which waits before it campaigns again")()
+		defer impl(r.node).ReportElectionFailure(r.name, functionFailed, r.lastErr)()
 	}
 	failed := next != actionCampaign
 	if !failed || elapsed > r.maxBackoff {
@@ -265,12 +274,6 @@ func (r *runner) waitBackoff(ctx context.Context, next action, elapsed time.Dura
 		d = r.backoff.Next()
 	}
 	return sleep(ctx, d/2+rand.N(d)) // 0.5 to 1.5 times d
-}
-
-// warn adds a warning to the node's Status until remove is called. An election that all candidates have left has no lock, so
-// the dashboard would not show it at all. The error stays in the log, since readers of the dashboard are not authenticated.
-func (r *runner) warn(cause string) (remove func()) {
-	return impl(r.node).AddWarning(fmt.Sprintf("election %q: %s. The error is in the log", r.name, cause))
 }
 
 // checkHealth calls the health check once. A late result counts as a failure, even if it is nil.
@@ -300,7 +303,7 @@ func (r *runner) awaitHealth(ctx context.Context) error {
 		}
 		if !logged {
 			r.log.Warn("unhealthy, not campaigning", "err", err)
-			defer r.warn("its health check fails in this process, which does not campaign meanwhile")()
+			defer impl(r.node).ReportElectionFailure(r.name, healthCheckFails, err)()
 		}
 		if sleep(ctx, r.healthInterval) != nil {
 			return ctx.Err()

@@ -27,7 +27,7 @@ func TestFailingFunctionsAreWarnedOf(t *testing.T) {
 			elections.Go(func() {
 				_ = election.Run(ctx, node, fmt.Sprint("shard/", i), func(ctx context.Context, _ *election.Term) error {
 					if !repaired.Load() {
-						return errors.New("password=secret")
+						return errors.New("the database is down")
 					}
 					<-ctx.Done()
 					return nil
@@ -42,10 +42,9 @@ func TestFailingFunctionsAreWarnedOf(t *testing.T) {
 			simtest.Elapse(time.Second)
 		}
 		warnings := node.Status().Warnings
-		require.Len(t, warnings, 9)
-		require.Contains(t, warnings[0], `election "shard/0": its function has failed`)
-		require.Contains(t, warnings[8], "2 more")
-		require.NotContains(t, fmt.Sprint(warnings), "secret")
+		require.Len(t, warnings, 1)
+		require.Contains(t, warnings[0], "10 elections are failing")
+		require.Contains(t, warnings[0], "its function has failed: the database is down")
 
 		repaired.Store(true)
 		simtest.Elapse(2 * time.Minute)

@@ -69,6 +69,8 @@ type Stats struct {
 	Jobs map[string]JobStats
 	// Elections has the elections for which this process is running election.Run, by name. Like Jobs, it counts before Since too.
 	Elections map[string]ElectionStats
+	// Spreads has the calls of election.Spread in this process, by prefix. Their keys are not in Elections.
+	Spreads map[string]SpreadStats `json:",omitempty"`
 }
 
 // JobStats describe a scheduled job. Without election.Cron, only Skips, LastSkip and LastUnknown are set.
@@ -97,6 +99,18 @@ type JobStats struct {
 type ElectionStats struct {
 	Leading  bool   // gauge
 	Failures uint64 // terms that were lost, or that an error of the function or the health check ended
+}
+
+// SpreadStats describe this process's part in a spread. All fields except Failures are gauges.
+type SpreadStats struct {
+	Keys       int // the keys in this process's list
+	Leading    int // the keys whose lock this process holds, including those that are failing
+	Failing    int // the keys whose function has failed in this process, and has not run for long since
+	Leaderless int // the keys in this process's list that no process has held for some seconds
+	// ListFailing reports that the last call for the list of keys has failed, hangs or was refused.
+	ListFailing bool
+	// Failures counts the terms that were lost, or that an error or a panic of the function ended.
+	Failures uint64
 }
 
 // A Refusal is the reason why an acquire was not granted. Its value is used as a label in metrics and traces.

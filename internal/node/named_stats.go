@@ -6,8 +6,8 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// NamedStats holds the statistics of a node's jobs or elections. Each becomes a series of metrics, so it lasts only while
-// it is retained. The zero value is empty.
+// NamedStats holds the statistics of a node's jobs, elections or spreads. Each becomes a series of metrics, so it lasts
+// only while it is retained. The zero value is empty.
 type NamedStats[T any] struct {
 	mu      sync.Mutex
 	entries map[string]*statsEntry[T]
@@ -24,6 +24,9 @@ func (n *Node) JobStats() *NamedStats[locktype.JobStats] { return n.jobs }
 
 // ElectionStats returns the source of Stats.Elections.
 func (n *Node) ElectionStats() *NamedStats[locktype.ElectionStats] { return n.elections }
+
+// SpreadStats returns the source of Stats.Spreads.
+func (n *Node) SpreadStats() *NamedStats[locktype.SpreadStats] { return n.spreads }
 
 // Retain keeps the statistics of a name until release is called.
 func (s *NamedStats[T]) Retain(name string) (release func()) { return s.retain(name, 1) }

@@ -30,6 +30,7 @@ type Node struct {
 	tracer   Tracer // may be nil
 	role     Role
 	warnings *addedWarnings
+	failures *electionFailures
 
 	credentialsChecked *atomic.Bool // CheckCredentials has passed
 
@@ -37,6 +38,7 @@ type Node struct {
 
 	jobs      *NamedStats[locktype.JobStats]
 	elections *NamedStats[locktype.ElectionStats]
+	spreads   *NamedStats[locktype.SpreadStats]
 }
 
 // A Role is the behavior that a Replica, a Client and an Instance implement differently.
@@ -58,9 +60,15 @@ type Role interface {
 }
 
 func newNode(m *session.Manager, fastTier *fast.Tier, reader protocol.Reader, tracer Tracer, r Role) *Node {
-	n := &Node{manager: m, fastTier: fastTier, reader: reader, tracer: tracer, role: r, warnings: new(addedWarnings),
+	n := &Node{
+		manager: m, fastTier: fastTier, reader: reader, tracer: tracer, role: r,
+		warnings:           new(addedWarnings),
+		failures:           new(electionFailures),
 		credentialsChecked: new(atomic.Bool),
-		jobs:               new(NamedStats[locktype.JobStats]), elections: new(NamedStats[locktype.ElectionStats])}
+		jobs:               new(NamedStats[locktype.JobStats]),
+		elections:          new(NamedStats[locktype.ElectionStats]),
+		spreads:            new(NamedStats[locktype.SpreadStats]),
+	}
 	if in, ok := r.(*Instance); ok {
 		n.forwarder = discovery.Forwarding(in.discovery).NewServiceForwarder()
 	}
@@ -144,6 +152,7 @@ func (n *Node) Diagnose() (locktype.Status, health.Report) {
 	if delay := n.manager.Scheduling.SustainedDelay(); delay > 0 {
 		s.Warnings = append(s.Warnings, fmt.Sprintf("this process is starved of CPU: its goroutines wait %v to run. Give it more CPU, or less load", proc.RoundForDisplay(delay)))
 	}
+	s.Warnings = append(s.Warnings, n.failures.list()...)
 	s.Warnings = append(s.Warnings, n.warnings.list()...)
 	n.fastTier.AddStatus(&s)
 	fillDeprecated(&s)
@@ -176,7 +185,9 @@ func fillDeprecated(s *locktype.Status) {
 func (n *Node) Stats() locktype.Stats {
 	s := n.manager.Stats()
 	n.role.addStats(&s)
-	s.Jobs, s.Elections = n.jobs.snapshot(), n.elections.snapshot()
+	s.Jobs = n.jobs.snapshot()
+	s.Elections = n.elections.snapshot()
+	s.Spreads = n.spreads.snapshot()
 	return s
 }
 

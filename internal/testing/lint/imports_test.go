@@ -17,6 +17,7 @@ var mayImport = map[string][]string{
 	// Small packages that several layers use.
 	"internal/pkg/...":       {},
 	"internal/pkg/check":     {"locktype", "internal/state/wire", "internal/pkg/limits", "internal/pkg/shard"},
+	"internal/pkg/spread":    {"locktype", "queue", "sessions", "fencing", "internal/state/wire", "internal/pkg/check", "internal/pkg/shard"},
 	"internal/pkg/cron":      {"locktype", "internal/state/wire", "internal/pkg/check", "internal/pkg/limits"},
 	"internal/pkg/errs":      {"sessions", "internal/engine/raft"},
 	"internal/pkg/histogram": {"locktype"},
@@ -73,7 +74,7 @@ var mayImport = map[string][]string{
 
 	// Packages built on the public API.
 	"app":                    {".", "fencing", "internal/node", "internal/pkg/hostport", "internal/pkg/logqueue", "internal/pkg/secrets", "internal/typed"},
-	"election":               {"internal/pkg/backoff", "internal/pkg/check", "internal/pkg/cron", "internal/pkg/proc", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
+	"election":               {"internal/pkg/backoff", "internal/pkg/check", "internal/pkg/cron", "internal/pkg/spread", "internal/pkg/proc", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
 	"dashboard":              {".", "dashboard/api", "sessions", "fencing", "internal/typed", "internal/node", "internal/protocol", "internal/engine/raft", "internal/cluster/health", "internal/pkg/cron"},
 	"dashboard/...":          {}, // programs that read the JSON link no Raft
 	"cmd/...":                {"internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed", "internal/cluster/health"},

@@ -1,0 +1,72 @@
+package spread
+
+import (
+	"encoding/json"
+	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+)
+
+// LockSuffix follows the prefix in the name of the shared lock that every member of a spread holds.
+const LockSuffix = "#spread"
+
+// PrefixOf returns the prefix of the spread whose members hold the named lock. ok is false for any other lock.
+func PrefixOf(name string) (prefix string, ok bool) {
+	prefix, ok = strings.CutSuffix(name, LockSuffix)
+	return prefix, ok && prefix != ""
+}
+
+// A State says which keys a member accepts. Members of different releases read each other's states, so the values must
+// not change. A member whose state is unknown to the reader is given no keys.
+type State string
+
+// The states of a member.
+const (
+	Established State = "established" // it has been a member for a while, and accepts all keys
+	New         State = "new"         // it accepts the keys of members that stop
+	Restarted   State = "restarted"   // like New, but its former process has crashed, so it is the last choice
+	NoList      State = "no_list"     // its list of keys has not been read yet
+	Unhealthy   State = "unhealthy"   // its health check fails
+	Stopping    State = "stopping"    // it is giving its keys away
+)
+
+// A Report is what a member publishes as the value of the shared lock. The other members read State. The remaining
+// fields are for operators.
+type Report struct {
+	State State `json:"state"`
+	// Keys is the length of the member's list.
+	Keys int `json:"keys"`
+	// Failing counts the keys whose function keeps failing on this member. FailingKeys names the first few.
+	Failing     int      `json:"failing,omitempty"`
+	FailingKeys []string `json:"failing_keys,omitempty"`
+	// Leaderless counts the keys of the member's list that have had no leader for some seconds. LeaderlessKeys names the
+	// first few.
+	Leaderless     int      `json:"leaderless,omitempty"`
+	LeaderlessKeys []string `json:"leaderless_keys,omitempty"`
+}
+
+// MaxNamedKeys is the most keys that a Report names in each of its lists.
+const MaxNamedKeys = 5
+
+// Encode returns the report as the value of a lock. It leaves out names of keys until the value fits.
+func (r Report) Encode() string {
+	for {
+		text, _ := json.Marshal(r) // strings and numbers cannot fail
+		switch {
+		case len(text) <= wire.MaxValue:
+			return string(text)
+		case len(r.FailingKeys) > len(r.LeaderlessKeys):
+			r.FailingKeys = r.FailingKeys[:len(r.FailingKeys)-1]
+		default:
+			r.LeaderlessKeys = r.LeaderlessKeys[:len(r.LeaderlessKeys)-1]
+		}
+	}
+}
+
+// ParseReport decodes the value of a holder of the shared lock. ok is false if the holder is not a member of a spread.
+func ParseReport(value string) (r Report, ok bool) {
+	if err := json.Unmarshal([]byte(value), &r); err != nil || r.State == "" {
+		return Report{}, false
+	}
+	return r, true
+}
