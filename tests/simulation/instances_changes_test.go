@@ -188,7 +188,7 @@ func (w *fleet) awaitChangeOfVoters(staying, leaving []*pod, untilLast bool) (is
 	before := l.node.Status().Voters
 	for end := w.now() + w.TTL; w.now() < end && pause(w.ctx, 5*time.Millisecond); {
 		s := l.node.Status()
-		isHandedOver = len(s.Voters) > 0 && countVoters(s, isLeaving) == 0
+		isHandedOver = len(s.Voters) > 0 && countVoters(s.Voters, isLeaving) == 0
 		if isHandedOver || !untilLast && !maps.Equal(s.Voters, before) {
 			break
 		}

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"time"
-
-	"github.com/quorumlock/quorumlock"
 )
 
 // The goals of a Deployment, which docs/KUBERNETES.md gives for users.
@@ -177,7 +175,7 @@ func (c *controller) votes(p *kubePod) bool { return len(c.voters([]*pod{p.pod})
 func (c *controller) needs(pods ...*kubePod) bool {
 	s := read(c.world, &pods[0].life).node.Status()
 	others := c.podsThat(func(p *kubePod) bool { return p.life != nil && !slices.Contains(pods, p) })
-	return 2*countVoters(s, func(address string) bool {
+	return 2*countVoters(s.Voters, func(address string) bool {
 		return slices.ContainsFunc(others, func(p *kubePod) bool { return p.address == address })
 	}) < len(s.Voters)
 }
@@ -257,15 +255,17 @@ func (c *controller) awaitBadQuorum(old []*kubePod) bool {
 		isBad := func(address string) bool {
 			return slices.ContainsFunc(bad, func(p *kubePod) bool { return p.address == address })
 		}
-		needsBadPods := func(s quorumlock.Status) bool { return len(s.Voters) > 0 && 2*countVoters(s, isBad) >= len(s.Voters) }
+		needsBadPods := func(voters map[uint64]string) bool {
+			return len(voters) > 0 && 2*countVoters(voters, isBad) >= len(voters)
+		}
 		for _, l := range c.living(kindInstance) {
 			s := l.node.Status()
 			// A leader cannot announce the removal that has cost its quorum, but its health has the voters in its log.
-			inLog := quorumlock.Status{Voters: make(map[uint64]string)}
+			inLog := make(map[uint64]string)
 			for _, r := range s.Health.Replicas {
-				inLog.Voters[r.ID] = r.Address
+				inLog[r.ID] = r.Address
 			}
-			if needsBadPods(s) || needsBadPods(inLog) {
+			if needsBadPods(s.Voters) || needsBadPods(inLog) {
 				return true
 			}
 		}

@@ -1,7 +1,6 @@
 package simulation
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -44,8 +43,9 @@ func (v view) leads() bool {
 	return serves(v.status) && !v.status.Client && v.status.Groups[0].Leader == v.status.ReplicaID
 }
 
-func countVoters(s quorumlock.Status, match func(address string) bool) (n int) {
-	for address := range maps.Values(s.Voters) {
+// countVoters returns how many of the voters, given as addresses by ID, match.
+func countVoters(voters map[uint64]string, match func(address string) bool) (n int) {
+	for _, address := range voters {
 		if match(address) {
 			n++
 		}
@@ -59,18 +59,18 @@ func (v view) lists(address string) bool { return slices.Contains(v.answer, addr
 func (v view) knowsOf(leader view, now moment) bool {
 	wasNamed := func(address string) bool { return v.namedAt[address] > max(v.servedAt, now-maxAnswerAge, 0) }
 	hasFollowed := v.followed.ClusterID == leader.status.ClusterID && v.followed.Voters[leader.status.ReplicaID] != ""
-	return v.lists(v.address) && (leader.lists(v.address) || hasFollowed || countVoters(leader.status, wasNamed) == len(leader.status.Voters))
+	return v.lists(v.address) && (leader.lists(v.address) || hasFollowed || countVoters(leader.status.Voters, wasNamed) == len(leader.status.Voters))
 }
 
 func (v view) listsAllVoters(s quorumlock.Status) bool {
-	return countVoters(s, v.lists) == len(s.Voters)
+	return countVoters(s.Voters, v.lists) == len(s.Voters)
 }
 
 // mustYieldTo reports whether the list of v names the cluster of leader in place of its own, or the two clusters list
 // each other. One of the latter must yield.
 func (v view) mustYieldTo(leader view) bool {
 	isMutual := leader.lists(v.address) && v.leads() && leader.listsAllVoters(v.status)
-	return v.listsAllVoters(leader.status) && (isMutual || 2*countVoters(v.status, v.lists) <= len(v.status.Voters))
+	return v.listsAllVoters(leader.status) && (isMutual || 2*countVoters(v.status.Voters, v.lists) <= len(v.status.Voters))
 }
 
 // auditEvidence records the instances that serve in spite of evidence.
