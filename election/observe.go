@@ -9,6 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -91,7 +92,7 @@ func Observe(ctx context.Context, node *quorumlock.Node, name string) iter.Seq2[
 			return
 		}
 		o := observer{name: name}
-		for e, err := range node.Watch(ctx, name) {
+		for e, err := range node.Watch(protocol.PreferOneLock(ctx), name) {
 			if err != nil {
 				yield(Leader{}, err)
 				return
@@ -103,8 +104,8 @@ func Observe(ctx context.Context, node *quorumlock.Node, name string) iter.Seq2[
 	}
 }
 
-// An observer derives the leader of one election from Watch events. Watch matches by prefix, so the observer skips the
-// events of other locks.
+// An observer derives the leader of one election from Watch events. A replica of an earlier release matches the name
+// as a prefix, so the observer skips the events of other locks.
 type observer struct {
 	name        string
 	current     Leader

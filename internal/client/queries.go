@@ -243,7 +243,7 @@ func (c *Conn) Watch(ctx context.Context, prefix string, yield func(locktype.Eve
 			return nil
 		}
 		started = false
-		return &protocol.Query{Kind: protocol.QueryWatch, Prefix: prefix, Notable: protocol.NotablePreferred(ctx)}
+		return &protocol.Query{Kind: protocol.QueryWatch, Prefix: prefix, Notable: protocol.NotablePreferred(ctx), OneLock: protocol.OneLockPreferred(ctx)}
 	}, func(events []protocol.SentEvent) bool {
 		for _, e := range events {
 			if e.Cause != 0 { // an error travels as a numeric code and a note, so rebuild it

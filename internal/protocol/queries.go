@@ -40,6 +40,7 @@ type Query struct {
 	Prefix  string        `json:"Prefix,omitzero"`  // selects the names that start with it
 	After   string        `json:"After,omitzero"`   // last lock name already received
 	Notable bool          `json:"Notable,omitzero"` // the hint of PreferNotable
+	OneLock bool          `json:"OneLock,omitzero"` // the hint of PreferOneLock
 	OneJob  bool          `json:"OneJob,omitzero"`  // the hint of PreferOneJob
 	Service *ServiceQuery `json:"Hosted,omitempty"` // a call of the lock service, the HTTP and gRPC API for other languages
 
@@ -77,7 +78,7 @@ const (
 	QueryJobs     = "jobs"   // Prefix, OneJob: the matching jobs
 	QueryTick     = "tick"   // Name: a job's last tick (scheduled run), from the replica's local state
 	QueryQuorum   = "quorum" // Group: succeeds if a quorum responds
-	QueryWatch    = "watch"  // Prefix, Notable: a stream of events
+	QueryWatch    = "watch"  // Prefix, Notable, OneLock: a stream of events
 	QueryAck      = "more"   // Number: acknowledges one response of a streaming query
 	QueryCancel   = "end"    // Number: cancels a streaming query
 	QueryService  = "hosted" // Service: a lock-service request that a replica forwards to the owner of a slot (a shard of the in-memory fast tier)

@@ -38,6 +38,18 @@ func PreferNotable(ctx context.Context) context.Context {
 // NotablePreferred reports whether ctx comes from PreferNotable.
 func NotablePreferred(ctx context.Context) bool { return ctx != nil && ctx.Value(notableKey{}) != nil }
 
+type oneLockKey struct{}
+
+// PreferOneLock returns a context that lets Watch take its prefix for the whole name of a lock. A watcher of "tenant/1"
+// is then not woken by "tenant/1000". It is only a hint, because a replica of an earlier release ignores it. The watch
+// needs the same permission with and without the hint.
+func PreferOneLock(ctx context.Context) context.Context {
+	return context.WithValue(ctx, oneLockKey{}, true)
+}
+
+// OneLockPreferred reports whether ctx comes from PreferOneLock.
+func OneLockPreferred(ctx context.Context) bool { return ctx != nil && ctx.Value(oneLockKey{}) != nil }
+
 type oneJobKey struct{}
 
 // PreferOneJob returns a context that lets Jobs take its prefix for the whole name of a job. Jobs then returns only the

@@ -319,6 +319,9 @@ func (rs *responseStream) streamEvents() {
 	if rs.query.Notable {
 		ctx = protocol.PreferNotable(ctx)
 	}
+	if rs.query.OneLock {
+		ctx = protocol.PreferOneLock(ctx)
+	}
 	rs.conn.srv.local.WatchBuffered(ctx, rs.query.Prefix, func(e locktype.Event, err error) bool {
 		if err != nil {
 			return false

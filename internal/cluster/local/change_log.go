@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/machine"
 	"github.com/quorumlock/quorumlock/locktype"
@@ -26,15 +25,16 @@ const (
 // A changeLog is a ring buffer of one group's latest lock changes, numbered in sequence, for watchers. The goroutine
 // that applies entries records each change once, compactly, at a cost that is independent of the number of watchers.
 // The first watcher to read a change converts it to an event that all others share, so an extra watcher costs little.
+// A change wakes only the watchers of its lock, and is not recorded if there are none.
 type changeLog struct {
-	maxRetained  uint64          // number of changes retained, a multiple of SegmentSize
-	appendSignal *proc.Broadcast // notified when changes are appended
-	watchers     atomic.Int32
-	next         atomic.Uint64 // sequence number of the next change; written with mu held
+	maxRetained uint64 // number of changes retained, a multiple of SegmentSize
+	watchers    atomic.Int32
+	next        atomic.Uint64 // sequence number of the next change; written with mu held
 
-	mu   sync.Mutex // guards ring and tail; acquired after the state machine's lock
-	ring []segment  // indexed by ringIndex; nil while there are no watchers
-	tail *segment   // the segment being appended to
+	mu            sync.Mutex // guards ring, tail and subscriptions; acquired after the state machine's lock
+	ring          []segment  // indexed by ringIndex; nil while there are no watchers
+	tail          *segment   // the segment being appended to
+	subscriptions subscriptionIndex
 
 	decodeMu sync.Mutex       // guards decoded and scratch; acquired before the state machine's lock and mu
 	decoded  []decodedSegment // indexed like ring
@@ -67,6 +67,28 @@ func (c *changeLog) addWatchers(delta int) (watchers int32) {
 	return watchers
 }
 
+// subscribe starts to track the changes that match filter. wake is signaled when there is one to read. The caller must
+// count as a watcher (see addWatchers) until it has called unsubscribe.
+func (c *changeLog) subscribe(filter nameFilter, wake chan struct{}) *subscription {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.subscriptions.add(filter, wake)
+}
+
+func (c *changeLog) unsubscribe(s *subscription) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.subscriptions.remove(s)
+}
+
+// takeUnread returns a range that contains the subscription's unread changes, and marks them as read. The range may
+// also contain the changes of other watchers.
+func (c *changeLog) takeUnread(s *subscription) changeRange {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return s.takeUnread()
+}
+
 // startSegment starts a new tail at the first segment boundary at or after seq. The caller must hold c.mu.
 func (c *changeLog) startSegment(seq uint64) {
 	k := (seq + SegmentSize - 1) / SegmentSize
@@ -82,11 +104,20 @@ func (c *changeLog) startSegment(seq uint64) {
 // beginAppend locks the change log for adding the changes of one Raft entry.
 func (c *changeLog) beginAppend() { c.mu.Lock() }
 
-// endAppend publishes the added changes, unlocks the log and wakes the watchers.
+// endAppend publishes the added changes, and unlocks the log.
 func (c *changeLog) endAppend() {
-	c.next.Store(c.tail.first + uint64(len(c.tail.records)))
+	c.next.Store(c.tailEnd())
 	c.mu.Unlock()
-	c.appendSignal.Notify()
+}
+
+// tailEnd returns the sequence number of the next change to be added. The caller must hold c.mu.
+func (c *changeLog) tailEnd() uint64 { return c.tail.first + uint64(len(c.tail.records)) }
+
+// announce wakes the watchers of the named lock for the next change, and reports whether there are any. If so, the
+// caller must add that change. The watchers cannot read it before endAppend.
+func (c *changeLog) announce(name string) (isWatched bool) {
+	seq := c.tailEnd()
+	return c.subscriptions.notify(name, changeRange{first: seq, end: seq + 1})
 }
 
 // add records an effect (a state machine output) as a change of the given kind. permits are the indexes of the permits
@@ -114,12 +145,11 @@ func (c *changeLog) add(kind locktype.EventKind, e *lockfsm.Effect, permits []in
 // snapshot has replaced the state.
 func (c *changeLog) invalidate() {
 	c.mu.Lock()
-	c.startSegment(c.next.Load() + c.maxRetained + 1)
+	first := c.tailEnd()
+	c.startSegment(first + c.maxRetained + 1)
+	c.subscriptions.notifyAll(changeRange{first: first, end: c.tailEnd()})
 	c.endAppend()
 }
-
-// end returns the sequence number of the next change.
-func (c *changeLog) end() uint64 { return c.next.Load() }
 
 // read returns one or more events, starting at sequence number next and stopping before end, and the page (hash
 // partition of the lock table) of each event's lock. A watcher receives its initial snapshot page by page, and skips

@@ -6,31 +6,30 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
 // A reader who is behind by more than is kept is told so; one who is not, is not.
 func TestWhatIsKept(t *testing.T) {
-	c := changeLog{appendSignal: new(proc.Broadcast), maxRetained: RetainedChanges}
+	c := changeLog{maxRetained: RetainedChanges}
 	c.addWatchers(+1)
 	own := func([]locktype.Event) {}
-	first := c.end()
+	first := c.next.Load()
 	add := func(n int) {
 		c.beginAppend()
 		for range n {
-			c.add(locktype.EventReleased, &lockfsm.Effect{Name: fmt.Sprint(c.tail.first + uint64(len(c.tail.records)))}, nil, "")
+			c.add(locktype.EventReleased, &lockfsm.Effect{Name: fmt.Sprint(c.tailEnd())}, nil, "")
 		}
 		c.endAppend()
 	}
 	add(100)
-	early, _, missed := c.read(first+10, c.end(), own)
+	early, _, missed := c.read(first+10, c.next.Load(), own)
 	require.False(t, missed)
 	require.Len(t, early, 90)
 	add(RetainedChanges - 100)
-	for next := first; next < c.end(); {
-		events, onPages, missed := c.read(next, c.end(), own)
+	for next := first; next < c.next.Load(); {
+		events, onPages, missed := c.read(next, c.next.Load(), own)
 		require.False(t, missed)
 		require.Len(t, onPages, len(events))
 		for _, e := range events {
@@ -40,17 +39,17 @@ func TestWhatIsKept(t *testing.T) {
 	}
 	require.Equal(t, fmt.Sprint(first+10), early[0].Name, "what was handed out stays")
 	add(1)
-	_, _, missed = c.read(first, c.end(), own)
+	_, _, missed = c.read(first, c.next.Load(), own)
 	require.True(t, missed)
-	events, _, missed := c.read(first+1, c.end(), own)
+	events, _, missed := c.read(first+1, c.next.Load(), own)
 	require.False(t, missed)
 	require.Equal(t, fmt.Sprint(first+1), events[0].Name)
-	before := c.end()
+	before := c.next.Load()
 	c.invalidate()
-	_, _, missed = c.read(before, c.end(), own)
+	_, _, missed = c.read(before, c.next.Load(), own)
 	require.True(t, missed)
 	add(1)
-	events, _, missed = c.read(c.end()-1, c.end(), own)
+	events, _, missed = c.read(c.next.Load()-1, c.next.Load(), own)
 	require.False(t, missed)
 	require.Len(t, events, 1)
 	c.addWatchers(-1)

@@ -7,6 +7,7 @@ import "github.com/quorumlock/quorumlock/internal/state/lockfsm"
 // WatchState is what a group does for watchers. It is zero while there are none.
 type WatchState struct {
 	Watchers int
+	Filters  int  // distinct prefixes and names that are watched
 	Ring     bool // changes are kept
 	Effects  bool // the state machine reports what only watchers need
 }
@@ -31,9 +32,21 @@ func ProbeKeptChanges(ls *State, group int) uint64 { return ls.Groups[group].cha
 func ProbeWatching(ls *State, group int) (w WatchState) {
 	g := ls.Groups[group]
 	g.Machine.View(func(lockfsm.View) {
-		w = WatchState{int(g.changes.watchers.Load()), g.changes.ring != nil, g.Machine.WatchedLocked()}
+		g.changes.mu.Lock()
+		defer g.changes.mu.Unlock()
+		w = WatchState{int(g.changes.watchers.Load()), len(g.changes.subscriptions.topics), g.changes.ring != nil, g.Machine.WatchedLocked()}
 	})
 	return w
+}
+
+// ProbeWakeups is how often a change has woken a watcher.
+func ProbeWakeups(ls *State) (wakeups int) {
+	for _, g := range ls.Groups {
+		g.changes.mu.Lock()
+		wakeups += g.changes.subscriptions.wakeups
+		g.changes.mu.Unlock()
+	}
+	return wakeups
 }
 
 // ProbeIndexes are a node's indexes, by prefix.

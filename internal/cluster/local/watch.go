@@ -26,13 +26,20 @@ func (ls *State) WatchBuffered(ctx context.Context, prefix string, yield func(lo
 		yield(locktype.Event{}, err)
 		return
 	}
-	w := watcher{local: ls, prefix: prefix, notable: protocol.NotablePreferred(ctx), yield: yield}
+	w := watcher{
+		local:   ls,
+		filter:  nameFilter{prefix: prefix, exact: protocol.OneLockPreferred(ctx)},
+		notable: protocol.NotablePreferred(ctx),
+		yield:   yield,
+		wake:    make(chan struct{}, 1),
+	}
 	for _, g := range ls.Groups {
 		g.addWatchers(+1)
 		defer g.addWatchers(-1)
-		w.cursors = append(w.cursors, groupCursor{g: g})
+		s := g.changes.subscribe(w.filter, w.wake)
+		defer g.changes.unsubscribe(s)
+		w.cursors = append(w.cursors, groupCursor{g: g, subscription: s})
 	}
-	w.restart()
 	for w.step(ctx) && (w.synced < len(w.cursors) || flush()) {
 	}
 }
@@ -56,9 +63,10 @@ const (
 // A watcher is the state of one Watch call. It reads the changes in the caller's goroutine.
 type watcher struct {
 	local      *State
-	prefix     string
+	filter     nameFilter
 	notable    bool // the snapshot has only the notable locks: see protocol.PreferNotable
 	yield      func(locktype.Event, error) bool
+	wake       chan struct{} // signaled when a group has a change for this watcher
 	cursors    []groupCursor // one for each group
 	synced     int           // number of groups whose snapshot is complete
 	lastRead   time.Time     // time of the last read
@@ -67,17 +75,16 @@ type watcher struct {
 
 // A groupCursor is a watcher's position in one group's snapshot and change log.
 type groupCursor struct {
-	g    *Group
-	next uint64 // sequence number of the next change to read
-	page int    // next page (hash partition) of the lock table to send; lockfsm.Pages once the snapshot is complete
+	g            *Group
+	subscription *subscription
+	page         int // next page (hash partition) of the lock table to send; lockfsm.Pages once the snapshot is complete
 }
 
-// restart makes the watcher send a new snapshot, and skips the changes recorded so far.
+// restart makes the watcher send a new snapshot.
 func (w *watcher) restart() {
 	w.synced = 0
 	for i := range w.cursors {
-		r := &w.cursors[i]
-		r.page, r.next = 0, r.g.changes.end()
+		w.cursors[i].page = 0
 	}
 }
 
@@ -88,7 +95,7 @@ func (w *watcher) step(ctx context.Context) bool {
 	inSnapshot := w.synced < len(w.cursors)
 	if !inSnapshot {
 		w.maybeAwaitBatch(ctx)
-		ready = w.changed()
+		ready = w.wake
 	}
 	select {
 	case <-ready:
@@ -128,26 +135,11 @@ func (w *watcher) recordRead() {
 	w.lastRead = now
 }
 
-// changed returns a channel that is closed once there is a change to read.
-func (w *watcher) changed() <-chan struct{} {
-	behind := func() bool {
-		return slices.ContainsFunc(w.cursors, func(r groupCursor) bool { return r.next < r.g.changes.end() })
-	}
-	if behind() {
-		return proc.Closed
-	}
-	notified := w.local.Changed.Wait()
-	if behind() {
-		return proc.Closed
-	}
-	return notified
-}
-
 // sendChanges sends the new changes of the groups whose snapshot is complete. Its results are those of catchUp.
 func (w *watcher) sendChanges() (ok, intact bool) {
 	for i := range w.cursors[:w.synced] {
 		r := &w.cursors[i]
-		if ok, intact := w.catchUp(r, r.g.changes.end()); !ok || !intact {
+		if ok, intact := w.catchUp(r, r.g.changes.takeUnread(r.subscription)); !ok || !intact {
 			return ok, intact
 		}
 	}
@@ -167,21 +159,23 @@ func (w *watcher) sendSnapshotPage(r *groupCursor) bool {
 		return ok
 	}
 	var locks []locktype.LockInfo
-	var end uint64
+	var unread changeRange
 	r.g.Machine.View(func(state lockfsm.View) { // View holds the state machine's lock
-		end = r.g.changes.end() // no entry is applied meanwhile
+		unread = r.g.changes.takeUnread(r.subscription) // no entry is applied meanwhile
 		names := state.Names
 		if w.notable {
 			names = state.NotableNames
 		}
 		for _, name := range names(r.page) {
-			if strings.HasPrefix(name, w.prefix) {
+			if w.filter.matches(name) {
 				locks = append(locks, r.g.describeLock(state, state.Queue(name)))
 			}
 		}
 	})
-	if ok, intact := w.catchUp(r, end); !ok || !intact {
-		return ok
+	if r.page > 0 { // the consumer needs no change from before the first page, so it cannot miss one
+		if ok, intact := w.catchUp(r, unread); !ok || !intact {
+			return ok
+		}
 	}
 	if r.page++; r.page == lockfsm.Pages {
 		w.synced++
@@ -195,19 +189,19 @@ func (w *watcher) sendSnapshotPage(r *groupCursor) bool {
 	return w.synced < len(w.cursors) || w.yield(locktype.Event{Kind: locktype.EventSynced}, nil)
 }
 
-// catchUp sends a group's changes with sequence numbers below end, except those on table pages that the snapshot has
+// catchUp sends a group's changes in the given range, except those on table pages that the snapshot has
 // yet to send. ok is false if the consumer has stopped. intact is false if some changes were no longer retained;
 // catchUp has then sent EventMissed and restarted the snapshot.
-func (w *watcher) catchUp(r *groupCursor, end uint64) (ok, intact bool) {
-	for r.next < end {
-		events, pages, missed := r.g.changes.read(r.next, end, r.g.fillOwners)
+func (w *watcher) catchUp(r *groupCursor, unread changeRange) (ok, intact bool) {
+	for next := unread.first; next < unread.end; {
+		events, pages, missed := r.g.changes.read(next, unread.end, r.g.fillOwners)
 		if missed {
 			w.restart()
 			return w.yield(locktype.Event{Kind: locktype.EventMissed}, nil), false
 		}
-		r.next += uint64(len(events))
+		next += uint64(len(events))
 		for i := range events {
-			if int(pages[i]) < r.page && strings.HasPrefix(events[i].Name, w.prefix) && !w.yield(events[i], nil) {
+			if int(pages[i]) < r.page && w.filter.matches(events[i].Name) && !w.yield(events[i], nil) {
 				return false, true
 			}
 		}
@@ -241,7 +235,7 @@ func (g *Group) recordChangesLocked(effects []lockfsm.Effect) {
 	for i := range effects {
 		e := &effects[i]
 		kind := eventKindOf(e)
-		if kind == 0 {
+		if kind == 0 || !g.changes.announce(e.Name) {
 			continue
 		}
 		var permits []int

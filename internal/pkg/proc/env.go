@@ -17,7 +17,7 @@ type Env struct {
 	Ctx        context.Context // canceled when the node fails or closes
 	CloseCtx   context.Context // canceled only by Finish, so a failure alone does not cancel it
 	Goroutines sync.WaitGroup  // the goroutines that Close waits for
-	Changed    Broadcast       // notified when a watched lock or the link (a client's connection to a replica) changes
+	Changed    Broadcast       // notified when the link (a client's connection to a replica) changes
 
 	replica     atomic.Uint64      // see ReplicaID
 	start       time.Time          // just before the node was opened

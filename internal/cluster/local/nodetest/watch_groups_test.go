@@ -105,7 +105,7 @@ func TestWatchOverGroupsMissed(t *testing.T) {
 			}
 		})
 		<-missing
-		other := simtest.NameIn(n, 1, "churn")
+		other := simtest.NameIn(n, 1, "held briefly")
 		for range room/2 + 2*local.SegmentSize {
 			require.NoError(t, n.Do(ctx, other, func(context.Context, fencing.Token) error { return nil }))
 		}
