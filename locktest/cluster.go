@@ -169,7 +169,8 @@ func (c *Cluster) start(ctx context.Context) error {
 	return c.deployment.finishStart(ctx, c)
 }
 
-// Close closes all clients and replicas and removes their files. It is idempotent.
+// Close closes all clients and replicas and removes their files. It leaves no goroutine that waits, so a synctest bubble
+// can end right after it. It is idempotent.
 func (c *Cluster) Close() error {
 	c.checkBubble()
 	c.mu.Lock()

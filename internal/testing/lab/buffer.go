@@ -12,7 +12,7 @@ import (
 const (
 	// maxBufferedWrites is how many unread writes a connection accepts before Write blocks.
 	maxBufferedWrites = 64
-	// lingerTimeout bounds how long Close keeps delivering buffered writes.
+	// lingerTimeout bounds how long Close keeps delivering buffered writes to an end that is still open.
 	lingerTimeout = 5 * time.Second
 )
 
@@ -20,6 +20,7 @@ const (
 // both write before they read would deadlock.
 type bufferedConn struct {
 	net.Conn
+	peer       *bufferedConn // the other end
 	queue      chan []byte
 	writerDone chan struct{} // closed when writeLoop stops writing
 	closed     chan struct{}
@@ -27,6 +28,14 @@ type bufferedConn struct {
 
 	mu            sync.Mutex
 	writeDeadline time.Time // zero means no deadline
+}
+
+// newBufferedPipe returns the two ends of a connection. Each has a goroutine until it is closed.
+func newBufferedPipe() (client, server *bufferedConn) {
+	clientPipe, serverPipe := net.Pipe()
+	client, server = newBufferedConn(clientPipe), newBufferedConn(serverPipe)
+	client.peer, server.peer = server, client
+	return client, server
 }
 
 func newBufferedConn(pipe net.Conn) *bufferedConn {
@@ -100,7 +109,14 @@ func (b *bufferedConn) Close() error {
 	b.once.Do(func() {
 		close(b.closed)
 		_ = b.Conn.SetReadDeadline(time.Unix(0, 1))
-		_ = b.Conn.SetWriteDeadline(time.Now().Add(lingerTimeout))
+		select {
+		case <-b.peer.closed:
+			// Nobody reads any more. The two writers would wait for each other until the timeout, which never comes
+			// once the test of a synctest bubble has returned.
+			_ = b.Conn.Close()
+		default:
+			_ = b.Conn.SetWriteDeadline(time.Now().Add(lingerTimeout))
+		}
 	})
 	return nil
 }

@@ -41,15 +41,13 @@ func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if l == nil {
 		return nil, fmt.Errorf("lab: nobody listens at %s", address)
 	}
-	client, server := net.Pipe()
-	select {
-	case l.queue <- server:
-		return newBufferedConn(client), nil
-	case <-l.closed:
-		return nil, fmt.Errorf("lab: nobody listens at %s", address)
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	client, server := newBufferedPipe()
+	if err := l.offer(ctx, server); err != nil {
+		_ = client.Close()
+		_ = server.Close()
+		return nil, err
 	}
+	return client, nil
 }
 
 type listener struct {
@@ -60,10 +58,22 @@ type listener struct {
 	once    sync.Once
 }
 
+// offer waits until Accept has taken c.
+func (l *listener) offer(ctx context.Context, c net.Conn) error {
+	select {
+	case l.queue <- c:
+		return nil
+	case <-l.closed:
+		return fmt.Errorf("lab: nobody listens at %s", l.address)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
 func (l *listener) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.queue:
-		return newBufferedConn(c), nil
+		return c, nil
 	case <-l.closed:
 		return nil, net.ErrClosed
 	}

@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -55,4 +56,24 @@ func TestFullBuffer(t *testing.T) {
 		_, err = here.Write([]byte("x"))
 	}
 	require.ErrorIs(t, err, os.ErrDeadlineExceeded)
+}
+
+// Nobody will read these writes. A goroutine that still waited to deliver them would panic the bubble with "deadlock".
+func TestClosingBothEndsDiscardsUnreadWrites(t *testing.T) {
+	for name, order := range map[string][]int{"dialer first": {0, 1}, "listener first": {1, 0}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				here, there := connected(t)
+				ends := []net.Conn{here, there}
+				for _, end := range ends {
+					_, err := end.Write([]byte("x"))
+					require.NoError(t, err)
+				}
+				for _, i := range order {
+					require.NoError(t, ends[i].Close())
+					synctest.Wait()
+				}
+			})
+		})
+	}
 }
