@@ -1,6 +1,7 @@
 package node
 
 import (
+	"container/list"
 	"fmt"
 	"sync"
 
@@ -11,33 +12,28 @@ import (
 // since an outage of a database fails all of them at once.
 type electionFailures struct {
 	mu      sync.Mutex
-	current map[*electionFailure]struct{}
-	count   uint64 // of all reports so far
+	current list.List // of electionFailure, oldest first
 }
 
 type electionFailure struct {
-	name   string
-	what   string
-	err    error
-	number uint64 // orders the reports
+	name string
+	what string
+	text string // of the error, from PublicErrorText
 }
 
 // ReportElectionFailure counts an election in the warning about failing elections, until remove is called. what says
 // which part has failed, such as "its function has failed".
 func (n *Node) ReportElectionFailure(name, what string, err error) (remove func()) {
+	// The Error method is the application's code. It runs here, so that it can never block Status and the probes.
+	failure := electionFailure{name: name, what: what, text: PublicErrorText(err)}
 	f := n.failures
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.current == nil {
-		f.current = make(map[*electionFailure]struct{})
-	}
-	f.count++
-	failure := &electionFailure{name: name, what: what, err: err, number: f.count}
-	f.current[failure] = struct{}{}
+	element := f.current.PushBack(failure)
 	return func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		delete(f.current, failure)
+		f.current.Remove(element)
 	}
 }
 
@@ -45,17 +41,14 @@ func (n *Node) ReportElectionFailure(name, what string, err error) (remove func(
 func (f *electionFailures) list() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	var last *electionFailure
-	for failure := range f.current {
-		if last == nil || failure.number > last.number {
-			last = failure
-		}
-	}
-	switch len(f.current) {
-	case 0:
+	count := f.current.Len()
+	if count == 0 {
 		return nil
-	case 1:
-		return []string{fmt.Sprintf("election %s is failing in this process: %s: %v", check.Quote(last.name), last.what, last.err)}
 	}
-	return []string{fmt.Sprintf("%d elections are failing in this process. The last was %s: %s: %v", len(f.current), check.Quote(last.name), last.what, last.err)}
+	last := f.current.Back().Value.(electionFailure)
+	name, cause := check.Quote(last.name), last.what+": "+last.text
+	if count == 1 {
+		return []string{fmt.Sprintf("election %s is failing in this process: %s", name, cause)}
+	}
+	return []string{fmt.Sprintf("%d elections are failing in this process. The last was %s: %s", count, name, cause)}
 }
