@@ -42,7 +42,7 @@ func AtLeastOnce() Option { return func(c *config) { c.atLeastOnce = true } }
 // The limit must be from 1 to 32,767. Default: no limit.
 func MaxAttempts(limit int) Option { return func(c *config) { c.maxAttempts = &limit } }
 
-// checkForRun rejects the options of Cron.
+// checkForRun rejects the options of Cron and Spread.
 func (c *config) checkForRun() error {
 	switch {
 	case c.atLeastOnce:
@@ -53,6 +53,8 @@ func (c *config) checkForRun() error {
 		return check.Invalid("option", "StartingDeadline", "is for Cron")
 	case c.maxAttempts != nil:
 		return check.Invalid("option", "MaxAttempts", "is for Cron")
+	case c.listInterval != nil:
+		return check.Invalid("option", "ListEvery", "is for Spread")
 	}
 	return nil
 }
@@ -63,12 +65,15 @@ func (c *config) checkForCron() error {
 		name  string
 		isSet bool
 	}{
-		{"Retry", c.retry}, {"Value", c.value != ""}, {"Health", c.healthCheck != nil}, {"Grace", c.grace != 0},
+		{"Retry", c.retry}, {"Value", c.value != ""}, {"Health", c.health.check != nil}, {"Grace", c.grace != 0},
 		{"OnIgnored", c.onStuck != nil}, {"Watchdog", c.stuckTerms != nil}, {"Yield", c.acceptYield != nil}, {"PreferNewest", c.preferNewest},
 	} {
 		if o.isSet {
 			return &quorumlock.InvalidError{What: "option", Value: o.name, Rule: "is for Run: Cron accepts Logger, Drain, StartingDeadline, and AtLeastOnce with MaxAttempts to repeat a failed run"}
 		}
+	}
+	if c.listInterval != nil {
+		return check.Invalid("option", "ListEvery", "is for Spread")
 	}
 	// The lower bounds catch a number without its unit.
 	if d := valueOf(c.drain); d != 0 && d < time.Millisecond {

@@ -13,30 +13,32 @@ import (
 	"github.com/quorumlock/quorumlock"
 )
 
-// An Option configures Run, Campaign or Cron. Campaign uses only Value. Drain, StartingDeadline, AtLeastOnce and
-// MaxAttempts are for Cron, which otherwise accepts only Logger. A nil Option is ignored.
+// An Option configures Run, Campaign, Spread or Cron. Campaign uses only Value. Drain, StartingDeadline, AtLeastOnce and
+// MaxAttempts are for Cron, which otherwise accepts only Logger. Spread accepts ListEvery, and the options of Run except
+// Yield and PreferNewest. A nil Option is ignored.
 //
-// Below, "the lead function" means the function passed to Run.
+// Below, "the lead function" means the function passed to Run or Spread.
 type Option func(*config)
 
 type config struct {
-	value          string
-	log            *slog.Logger
-	healthCheck    func(context.Context) error
-	healthInterval time.Duration
-	grace          time.Duration
-	onStuck        func(*Term)
-	stuckTerms     *sync.Map // *Term to election name, for stuck lead functions; nil without Watchdog
-	acceptYield    func(quorumlock.YieldRequest) bool
-	preferNewest   bool
-	retry          bool
-	maxBackoff     time.Duration // the longest delay before the next campaign
+	value        string
+	log          *slog.Logger
+	health       healthCheck
+	grace        time.Duration
+	onStuck      func(*Term)
+	stuckTerms   *sync.Map // *Term to election name, for stuck lead functions; nil without Watchdog
+	acceptYield  func(quorumlock.YieldRequest) bool
+	preferNewest bool
+	retry        bool
+	maxBackoff   time.Duration // the longest delay before the next campaign
 
 	// The options of Cron. A pointer is nil if its option was not given.
 	atLeastOnce      bool
 	drain            *time.Duration
 	startingDeadline *time.Duration
 	maxAttempts      *int
+
+	listInterval *time.Duration // of Spread; nil if ListEvery was not given
 }
 
 const (
@@ -88,7 +90,7 @@ func Logger(log *slog.Logger) Option {
 // check succeeds in time. Calls to check never overlap, and Run waits for a call in progress before it returns. A nil
 // check is ignored.
 func Health(check func(ctx context.Context) error, interval time.Duration) Option {
-	return func(c *config) { c.healthCheck, c.healthInterval = check, max(interval, time.Millisecond) }
+	return func(c *config) { c.health = healthCheck{check: check, interval: max(interval, time.Millisecond)} }
 }
 
 // Grace sets how long the lead function may run after its context has ended. After that time the function counts as

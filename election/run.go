@@ -111,7 +111,7 @@ func (r *runner) campaign(ctx context.Context) (action, error) {
 		return actionStop, err
 	}
 	campaignCtx, cancel := context.WithCancelCause(ctx)
-	defer r.watchHealth(campaignCtx, cancel)()
+	defer r.health.watch(campaignCtx, cancel)()
 	hold, err := r.node.Acquire(campaignCtx, r.name, quorumlock.Value(r.value))
 	switch {
 	case err == nil:
@@ -146,7 +146,7 @@ func (r *runner) runTerm(ctx context.Context, t *Term) (action, error) {
 	t.managedByRun = true
 	returned := make(chan struct{})
 	var watchers sync.WaitGroup
-	watchers.Go(func() { r.reportIfStuck(t, returned) })
+	defer r.watchForStuck(t, r.log, returned)()
 	if r.acceptYield != nil {
 		watchers.Go(func() { r.handleYieldRequests(t, returned) })
 	}
@@ -235,105 +235,33 @@ func (r *runner) handleYieldRequests(t *Term, returned <-chan struct{}) {
 	}
 }
 
-// reportIfStuck reports a lead function that is still running a grace period after its term ended.
-func (r *runner) reportIfStuck(t *Term, returned <-chan struct{}) {
-	select {
-	case <-t.Done():
-	case <-returned:
-		return
-	}
-	select {
-	case <-returned:
-	case <-time.After(r.grace):
-		r.log.Error("function ignores that its term has ended", "token", t.Token(), "cause", t.Err(), "for", r.grace)
-		if r.stuckTerms != nil {
-			r.stuckTerms.Store(t, t.Name())
-			defer func() {
-				<-returned
-				r.stuckTerms.Delete(t)
-			}()
-		}
-		if r.onStuck != nil {
-			r.onStuck(t)
-		}
-	}
-}
-
 // waitBackoff waits before the next campaign. The delay is jittered and grows with the number of consecutive failures.
 // It returns an error when ctx ends.
 func (r *runner) waitBackoff(ctx context.Context, next action, elapsed time.Duration) error {
 	if next == actionRetry {
 		defer impl(r.node).ReportElectionFailure(r.name, functionFailed, r.lastErr)()
 	}
-	failed := next != actionCampaign
-	if !failed || elapsed > r.maxBackoff {
-		r.backoff.Reset()
+	return sleep(ctx, nextDelay(&r.backoff, next != actionCampaign, elapsed))
+}
+
+// nextDelay returns the jittered delay after a campaign or term that has lasted for elapsed.
+func nextDelay(b *backoff.Exponential, failed bool, elapsed time.Duration) time.Duration {
+	if !failed || elapsed > b.Max {
+		b.Reset()
 	}
 	d := minBackoff
 	if failed {
-		d = r.backoff.Next()
+		d = b.Next()
 	}
-	return sleep(ctx, d/2+rand.N(d)) // 0.5 to 1.5 times d
+	return d/2 + rand.N(d) // 0.5 to 1.5 times d
 }
-
-// checkHealth calls the health check once. A late result counts as a failure, even if it is nil.
-func (r *runner) checkHealth(ctx context.Context) error {
-	checkCtx, cancel := context.WithTimeout(ctx, r.healthInterval)
-	defer cancel()
-	if err := r.healthCheck(checkCtx); err != nil || checkCtx.Err() == nil {
-		return err
-	}
-	return r.errHealthTimeout()
-}
-
-func (r *runner) errHealthTimeout() error { return fmt.Errorf("no answer within %v", r.healthInterval) }
 
 // awaitHealth waits until the health check succeeds. It returns an error when ctx ends.
 func (r *runner) awaitHealth(ctx context.Context) error {
-	if r.healthCheck == nil {
-		return nil
-	}
-	for logged := false; ; logged = true {
-		err := r.checkHealth(ctx)
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if err == nil {
-			return nil
-		}
-		if !logged {
-			r.log.Warn("unhealthy, not campaigning", "err", err)
-			defer impl(r.node).ReportElectionFailure(r.name, healthCheckFails, err)()
-		}
-		if sleep(ctx, r.healthInterval) != nil {
-			return ctx.Err()
-		}
-	}
-}
-
-// watchHealth runs the health check periodically, and cancels campaignCtx when the check fails or times out. The
-// returned function cancels campaignCtx and waits for the checks to stop.
-func (r *runner) watchHealth(campaignCtx context.Context, cancel context.CancelCauseFunc) (stop func()) {
-	if r.healthCheck == nil {
-		return func() { cancel(nil) }
-	}
-	fail := func(err error) { cancel(fmt.Errorf("%w: %w", ErrUnhealthy, err)) } // the first cause wins
-	stopped := make(chan struct{})
-	go func() {
-		defer close(stopped)
-		for sleep(campaignCtx, r.healthInterval) == nil {
-			timeout := time.AfterFunc(r.healthInterval, func() { fail(r.errHealthTimeout()) }) // the check may never return
-			err := r.checkHealth(campaignCtx)
-			timeout.Stop()
-			if err != nil {
-				fail(err)
-			}
-		}
-	}()
-	return func() {
-		cancel(nil)
-		<-stopped
-	}
+	return r.health.await(ctx, func(err error) (recovered func()) {
+		r.log.Warn("unhealthy, not campaigning", "err", err)
+		return impl(r.node).ReportElectionFailure(r.name, healthCheckFails, err)
+	})
 }
 
 func impl(n *quorumlock.Node) *node.Node { return (*node.Node)(n) }

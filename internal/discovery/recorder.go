@@ -2,6 +2,7 @@ package discovery
 
 import (
 	"sync"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
@@ -102,6 +103,15 @@ func (in *Instance) recordLoop() {
 			return
 		}
 	}
+}
+
+// CrashRisk reports whether the former process on this directory has crashed recently. In a crash loop, remaining is how
+// much longer this process is likely to crash too.
+func (in *Instance) CrashRisk() (followsCrash bool, remaining time.Duration) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	now := in.now()
+	return in.state.CrashesInARow(now) > 0, in.state.TimeToOutliveCrashLoop(now)
 }
 
 func (in *Instance) writeRecord() error {

@@ -129,6 +129,14 @@ func (n *Node) WithQuorum(ctx context.Context) (context.Context, context.CancelF
 	return context.WithCancel(ctx)
 }
 
+// CrashRisk is discovery.Instance.CrashRisk. Only an instance records its crashes.
+func (n *Node) CrashRisk() (followsCrash bool, remaining time.Duration) {
+	if in, ok := n.role.(*Instance); ok {
+		return in.discovery.CrashRisk()
+	}
+	return false, 0
+}
+
 // Client returns the node's Client, or false for a replica or an instance.
 func (n *Node) Client() (*Client, bool) {
 	c, ok := n.role.(*Client)

@@ -30,6 +30,9 @@ const (
 	Stopping    State = "stopping"    // it is giving its keys away
 )
 
+// Accepts reports whether a member in this state takes keys.
+func (s State) Accepts() bool { return s == Established || s == New || s == Restarted }
+
 // A Report is what a member publishes as the value of the shared lock. The other members read State. The remaining
 // fields are for operators.
 type Report struct {

@@ -1,0 +1,36 @@
+package election
+
+import (
+	"errors"
+	"fmt"
+	"runtime/debug"
+)
+
+// errGoexit is the result of a function that has called runtime.Goexit, as testing.T.Fatal does.
+var errGoexit = errors.New("the function has ended its goroutine")
+
+// A panicError is the result of a function that has panicked. Its text omits the stack, which is only for the log.
+type panicError struct {
+	value any
+	stack string
+}
+
+func (e *panicError) Error() string { return fmt.Sprintf("panic: %v", e.value) }
+
+// recovering calls fn, and turns a panic into an error.
+func recovering(fn func() error) (err error) {
+	defer func() {
+		if value := recover(); value != nil {
+			err = &panicError{value: value, stack: string(debug.Stack())}
+		}
+	}()
+	return fn()
+}
+
+// errorAttrs returns the attributes with which to log a result of recovering.
+func errorAttrs(err error) []any {
+	if p, ok := err.(*panicError); ok {
+		return []any{"err", err, "stack", p.stack}
+	}
+	return []any{"err", err}
+}

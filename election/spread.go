@@ -1,0 +1,132 @@
+package election
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+	"unicode/utf8"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
+	"github.com/quorumlock/quorumlock/internal/pkg/spread"
+)
+
+const (
+	defaultListInterval = 10 * time.Second
+	defaultKeyBackoff   = 30 * time.Second
+)
+
+// Spread runs each key, such as a tenant or a shard, in exactly one of the processes that call Spread with this prefix. It
+// divides the keys evenly, and calls lead in a goroutine of its own for each key that this process gets.
+//
+// Each key is the election prefix+key, with the guarantees of [Run]. So a term has a fencing token, and [LeaderOf] and
+// [Observe] work for a key. lead must run until its context ends. That happens when the key moves, when it leaves the
+// list, or when its lock is lost. The lock is released only after lead has returned.
+//
+// keys returns the current list, of at most 100,000 keys. It is called at the start and then every 10 s (see [ListEvery]).
+// If it fails, hangs or returns too many keys, the last list stays in force. Invalid keys are left out, and a repeated key
+// runs once. All of these are logged, and appear in the warnings of Node.Status. A key runs only in a process that lists it.
+//
+// A process that joins gets its share after about 30 s, so a crash loop does not disturb running keys. The keys of a
+// process that stops move at once, and those of a process that dies move when its session has expired.
+//
+// The result of lead affects only its own key:
+//
+//   - nil: lead is called again, in a new term.
+//   - an error or a panic: the same, after a backoff of up to 30 s (see [Retry]). The key stays in this process meanwhile,
+//     so use [Health] to take all keys away from a process that cannot work.
+//   - ErrStop: this process leaves the key to the others, for as long as the key stays in its list.
+//
+// Spread also accepts [Value], [Logger], [Grace], [OnIgnored] and [Watchdog].
+//
+// When ctx ends, each term continues until another process is ready to take the key, or for a second at most. Spread returns
+// when all calls of lead have returned, with an error that matches ctx's error. It returns earlier only with an error that
+// a retry cannot fix, such as ErrInvalid, ErrDenied or ErrClosed.
+func Spread(ctx context.Context, node *quorumlock.Node, prefix string,
+	keys func(ctx context.Context) ([]string, error),
+	lead func(ctx context.Context, key string, term *Term) error, opts ...Option) (err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("election: spread %s: %w", check.Quote(prefix), err)
+		}
+	}()
+	switch {
+	case node == nil:
+		return check.NilError("node")
+	case keys == nil:
+		return check.NilError("keys")
+	case lead == nil:
+		return check.NilError("fn")
+	}
+	c := newConfig(append([]Option{Retry(defaultKeyBackoff)}, opts...))
+	if err := errors.Join(check.Context(ctx), spread.CheckPrefix(prefix), c.checkForSpread()); err != nil {
+		return err
+	}
+	c.log = logqueue.New(cmp.Or(c.log, impl(node).ReportLogger())).With("spread", prefix)
+	defer logqueue.Flush(c.log, logFlushTimeout)
+	stats := impl(node).SpreadStats()
+	defer stats.Retain(prefix)()
+	if stats.IsShared(prefix) {
+		c.log.Warn("this node already has a spread with this prefix, and each key goes to only one of them")
+	}
+	call := &spreadCall{config: c, node: node, prefix: prefix, changed: make(chan struct{}, 1)}
+	return newSpreadLoop(call, keys, lead).run(ctx)
+}
+
+// ListEvery sets how often [Spread] asks for the list of keys. The calls fall on multiples of the interval on the wall
+// clock, so that all processes learn of a change together. The interval must be at least a millisecond. Default: 10 s.
+func ListEvery(interval time.Duration) Option { return func(c *config) { c.listInterval = &interval } }
+
+// checkForSpread rejects the options that Spread cannot follow, and invalid values.
+func (c *config) checkForSpread() error {
+	switch {
+	case c.preferNewest:
+		return check.Invalid("option", "PreferNewest", "is for Run: Spread prefers new processes by itself")
+	case c.acceptYield != nil:
+		return check.Invalid("option", "Yield", "is for Run: Spread would give the key back to the same process")
+	case c.atLeastOnce:
+		return check.Invalid("option", "AtLeastOnce", "is for Cron: Spread always retries")
+	case c.drain != nil:
+		return check.Invalid("option", "Drain", "is for Cron: Spread keeps a key until its function has returned")
+	case c.startingDeadline != nil:
+		return check.Invalid("option", "StartingDeadline", "is for Cron")
+	case c.maxAttempts != nil:
+		return check.Invalid("option", "MaxAttempts", "is for Cron")
+	case c.listInterval != nil && *c.listInterval < time.Millisecond: // a number without its unit
+		return check.Invalid("option", fmt.Sprintf("ListEvery(%v)", *c.listInterval), "must be at least a millisecond, such as 10*time.Second")
+	case len(c.value) > quorumlock.MaxValueLen || !utf8.ValidString(c.value):
+		return check.InvalidValue(c.value)
+	}
+	return nil
+}
+
+// A spreadCall holds what the parts of one call of Spread share.
+type spreadCall struct {
+	config
+	node    *quorumlock.Node
+	prefix  string
+	changed chan struct{} // holds a signal if an input of the plan has changed
+}
+
+// wake asks for a new plan.
+func (s *spreadCall) wake() { signal(s.changed) }
+
+// warn adds a warning to the node's Status until remove is called.
+func (s *spreadCall) warn(problem string, err error) (remove func()) {
+	return impl(s.node).AddWarning(fmt.Sprintf("spread %s: %s: %v", check.Quote(s.prefix), problem, err))
+}
+
+func (s *spreadCall) updateStats(update func(*quorumlock.SpreadStats)) {
+	impl(s.node).SpreadStats().Update(s.prefix, update)
+}
+
+// signal fills a channel of capacity 1, unless it is full.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

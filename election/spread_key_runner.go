@@ -1,0 +1,143 @@
+package election
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
+	"github.com/quorumlock/quorumlock/internal/pkg/spread"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+const (
+	// recoveredAfter is how long a term must last before its key no longer counts as failing.
+	recoveredAfter = 10 * time.Second
+	// After a refused claim, a member does not request the key again for a while. A lost race needs only the time in which the
+	// view catches up. Other refusals, such as by a quota, are likely to last.
+	pauseAfterRace    = 250 * time.Millisecond
+	pauseAfterRefusal = 10 * time.Second
+)
+
+// A keyRunner requests the lock of one key, and then runs one term after another until the member gives the key up.
+type keyRunner struct {
+	spread.Claim
+	set     *keySet
+	session *quorumlock.Session
+	ctx     context.Context
+	end     context.CancelCauseFunc
+
+	isHolding  atomic.Bool
+	wasRefused atomic.Bool
+}
+
+func (r *keyRunner) run() {
+	delays := backoff.Exponential{Min: minBackoff, Max: r.set.maxBackoff}
+	hold, err := r.acquire(r.From)
+	for err == nil {
+		if again := r.holdForOneTerm(hold, &delays); !again {
+			return
+		}
+		hold, err = r.acquire(sessions.ID{})
+	}
+	r.pauseAfter(err)
+}
+
+// acquire queues behind the given holder, or takes a free key if from is the zero ID.
+func (r *keyRunner) acquire(from sessions.ID) (*quorumlock.Hold, error) {
+	name := r.set.prefix + r.Key
+	if from == (sessions.ID{}) {
+		return r.session.TryAcquire(r.ctx, name, quorumlock.Value(r.set.value))
+	}
+	return r.session.Acquire(r.ctx, name, quorumlock.Value(r.set.value), quorumlock.MaxQueue(1))
+}
+
+// pauseAfter keeps the runner in its set for a while after a refused claim, which prevents the next claim.
+func (r *keyRunner) pauseAfter(err error) {
+	if r.ctx.Err() != nil || r.session.Err() != nil {
+		return
+	}
+	r.wasRefused.Store(true)
+	r.set.wake()
+	pause := pauseAfterRace
+	isRace := errors.Is(err, quorumlock.ErrHeld) || errors.Is(err, quorumlock.ErrQueueFull)
+	if !isRace && !errors.Is(err, quorumlock.ErrBusy) {
+		pause = pauseAfterRefusal
+		r.set.log.Warn("cannot take a key", "key", r.Key, "err", err)
+		r.set.setFailure(r.Key, "its lock is refused", err)
+	}
+	_ = sleep(r.ctx, pause)
+}
+
+// holdForOneTerm runs a term and the backoff after it, and reports whether another term should follow. It releases the
+// lock after the function has returned, and never before.
+//
+// The member keeps the lock during the backoff. A failing key that went from member to member would upset the balance
+// each time, and so make healthy keys move.
+func (r *keyRunner) holdForOneTerm(hold *quorumlock.Hold, delays *backoff.Exponential) (again bool) {
+	termCtx, cancel := context.WithCancelCause(r.ctx)
+	t := newTerm(r.set.node, hold, termCtx, cancel)
+	t.managedByRun = true
+	r.isHolding.Store(true)
+	r.set.wake()
+	defer func() {
+		r.isHolding.Store(false)
+		_ = t.releaseLock(r.ctx) // after an error, the lock is lost or its release continues in the background
+	}()
+	if t.Err() != nil {
+		return false // the term ended just as the lock was granted
+	}
+	start := time.Now()
+	termErr, err := r.lead(t)
+	if errors.Is(err, ErrStop) {
+		r.set.stop(r.Key)
+		return false
+	}
+	failed := r.reportOutcome(termErr, err)
+	select {
+	case <-time.After(nextDelay(delays, failed, time.Since(start))):
+		return hold.Err() == nil && r.ctx.Err() == nil
+	case <-hold.Done():
+	case <-r.ctx.Done():
+	}
+	return false
+}
+
+// lead calls the function, and then ends the term. termErr is why the term had ended before that, or nil.
+func (r *keyRunner) lead(t *Term) (termErr, err error) {
+	log := r.set.log.With("key", r.Key)
+	log.Debug("term began", "token", t.Token())
+	recovery := time.AfterFunc(recoveredAfter, func() { r.set.clearFailure(r.Key) })
+	returned := make(chan struct{})
+	waitForStuckReport := r.set.watchForStuck(t, log, returned)
+	defer func() {
+		recovery.Stop()
+		close(returned)
+		t.endWithoutRelease(ErrResigned)
+		log.Debug("term ended", "token", t.Token(), "cause", t.Err())
+		waitForStuckReport()
+	}()
+	err = recovering(func() error { return r.set.lead(t.ctx, r.Key, t) })
+	return t.Err(), err
+}
+
+// reportOutcome logs and counts the end of a term, and reports whether the term has failed.
+func (r *keyRunner) reportOutcome(termErr, err error) (failed bool) {
+	_, hasPanicked := err.(*panicError)
+	switch {
+	case hasPanicked, termErr == nil && err != nil:
+		r.set.log.Error("function failed", append([]any{"key", r.Key}, errorAttrs(err)...)...)
+		r.set.setFailure(r.Key, functionFailed, err)
+	case errors.Is(termErr, quorumlock.ErrLost):
+		if r.session.Err() == nil { // the loss of the session is logged once, and not for each key
+			r.set.log.Warn("leadership lost", "key", r.Key, "cause", termErr, "err", err)
+		}
+	default:
+		r.set.clearFailure(r.Key)
+		return false
+	}
+	r.set.updateStats(func(s *quorumlock.SpreadStats) { s.Failures++ })
+	return true
+}

@@ -1,0 +1,153 @@
+package election
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/pkg/spread"
+)
+
+// abandonListAfter is how long a stopping spread waits for a call of the keys function that ignores its context.
+const abandonListAfter = time.Second
+
+// A keyLister calls the keys function of a spread, and keeps the last list that it has accepted.
+type keyLister struct {
+	*spreadCall
+	keys func(context.Context) ([]string, error)
+	list atomic.Pointer[spread.List]
+
+	accepted []string // as the function returned it
+	// timeout bounds a call, since a call on a dead connection may never end. It doubles after each call that it has ended,
+	// so that a slow function still succeeds.
+	timeout      time.Duration
+	listWarning  standingWarning
+	validWarning standingWarning
+}
+
+// current returns the list, or nil before the first success.
+func (k *keyLister) current() *spread.List { return k.list.Load() }
+
+func (k *keyLister) interval() time.Duration {
+	if k.listInterval == nil {
+		return defaultListInterval
+	}
+	return *k.listInterval
+}
+
+// run keeps the list up to date until ctx ends.
+func (k *keyLister) run(ctx context.Context) {
+	defer k.listWarning.clear()
+	defer k.validWarning.clear()
+	k.timeout = defaultListInterval
+	for {
+		keys, err := k.call(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		if err == nil {
+			err = k.accept(keys)
+		}
+		k.report(err)
+		wait := time.Until(time.Now().Truncate(k.interval()).Add(k.interval()))
+		if err != nil {
+			wait = min(wait, defaultListInterval) // a long interval must not leave a new process without keys
+		}
+		if sleep(ctx, wait) != nil {
+			return
+		}
+	}
+}
+
+// call calls the function once. Calls never overlap, so it waits for a function that ignores its context until ctx ends.
+func (k *keyLister) call(ctx context.Context) ([]string, error) {
+	callCtx, cancel := context.WithTimeout(ctx, k.timeout)
+	defer cancel()
+	var keys []string
+	returned := make(chan error, 1)
+	go func() {
+		err := errGoexit
+		defer func() { returned <- err }()
+		err = recovering(func() (err error) {
+			keys, err = k.keys(callCtx)
+			return err
+		})
+	}()
+	slow := time.After(defaultListInterval)
+	for {
+		select {
+		case err := <-returned:
+			if err != nil && callCtx.Err() != nil {
+				k.timeout *= 2
+			}
+			return keys, err
+		case <-slow:
+			k.report(fmt.Errorf("no answer within %v", defaultListInterval))
+		case <-ctx.Done():
+			select {
+			case <-returned:
+			case <-time.After(abandonListAfter):
+				k.log.Warn("the function that lists the keys ignores its context, and is left running")
+			}
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// accept makes keys the current list, unless there are too many.
+func (k *keyLister) accept(keys []string) error {
+	if k.current() != nil && slices.Equal(keys, k.accepted) {
+		return nil
+	}
+	list, problem := spread.NewList(k.prefix, keys)
+	if list == nil {
+		return problem
+	}
+	k.validWarning.set(k.spreadCall, "its list has invalid or repeated keys", problem)
+	k.accepted = slices.Clone(keys) // the function may reuse its slice
+	k.list.Store(list)
+	k.wake()
+	return nil
+}
+
+// report shows why the list cannot be read, or that it can if err is nil.
+func (k *keyLister) report(err error) {
+	k.updateStats(func(s *quorumlock.SpreadStats) { s.ListFailing = err != nil })
+	problem := "cannot list the keys, so the last list stays in force"
+	if k.current() == nil {
+		problem = "cannot list the keys, so this process runs none"
+	}
+	k.listWarning.set(k.spreadCall, problem, err)
+}
+
+// A standingWarning is a warning in the node's Status that is also logged, but only when it changes.
+type standingWarning struct {
+	text   string
+	remove func()
+}
+
+// set replaces the warning, or removes it if err is nil.
+func (w *standingWarning) set(call *spreadCall, problem string, err error) {
+	if err == nil {
+		w.clear()
+		return
+	}
+	text := fmt.Sprint(problem, err)
+	if text == w.text {
+		return
+	}
+	w.clear()
+	call.log.Warn(problem, errorAttrs(err)...)
+	w.text = text
+	w.remove = call.warn(problem, err)
+}
+
+func (w *standingWarning) clear() {
+	if w.remove != nil {
+		w.remove()
+	}
+	*w = standingWarning{}
+}

@@ -1,0 +1,256 @@
+package election
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/pkg/spread"
+)
+
+const (
+	// A plan waits for further events, since a stopping or dead member causes many. The wait grows with the cost of a plan.
+	minPlanDelay    = 10 * time.Millisecond
+	planDelayPerKey = time.Microsecond
+	// receiverPatience is how long the terms of a stopping member wait for their receivers.
+	receiverPatience = time.Second
+)
+
+// The causes with which a spread ends a term.
+var (
+	errKeyMoves   = fmt.Errorf("%w: the key moves to another process", ErrResigned)
+	errKeyRemoved = fmt.Errorf("%w: the key is no longer listed", ErrResigned)
+)
+
+// A spreadLoop makes a plan whenever one of its inputs has changed, and carries the plan out. Each input has a goroutine
+// of its own, so that no slow call delays a plan.
+type spreadLoop struct {
+	*spreadCall
+	lister     *keyLister
+	membership *membership
+	keys       *keySet
+	reporter   *spreadReporter
+	planner    spread.Planner
+
+	viewMu    sync.Mutex
+	view      *spread.View
+	healthErr atomic.Pointer[error] // nil while the process is healthy
+
+	session        *quorumlock.Session // of the last plan; nil while the process is not a member
+	acceptingSince time.Time           // zero while the member accepts no keys
+	stopCause      error               // nil until the member begins to stop
+	stopDeadline   time.Time           // when the remaining terms end without a receiver
+}
+
+func newSpreadLoop(call *spreadCall, keys func(context.Context) ([]string, error), lead func(context.Context, string, *Term) error) *spreadLoop {
+	l := &spreadLoop{
+		spreadCall: call,
+		lister:     &keyLister{spreadCall: call, keys: keys},
+		membership: newMembership(call),
+		keys:       newKeySet(call, lead),
+		view:       spread.NewView(call.prefix),
+	}
+	l.reporter = &spreadReporter{spreadCall: call, membership: l.membership}
+	if call.health.check != nil {
+		l.healthErr.Store(&ErrUnhealthy) // until the first check has passed
+	}
+	return l
+}
+
+// run returns once ctx has ended or the node has failed, and all functions have returned.
+func (l *spreadLoop) run(ctx context.Context) error {
+	// The terms, the watch and the membership outlast ctx, because a member that stops still hands over its keys.
+	background, stopBackground := context.WithCancel(context.WithoutCancel(ctx))
+	running, stop := context.WithCancelCause(ctx)
+	var failure atomic.Pointer[error]
+	fail := func(err error) {
+		failure.CompareAndSwap(nil, &err)
+		stop(err)
+	}
+	var inputs sync.WaitGroup
+	inputs.Go(func() { fail(l.watch(background)) })
+	inputs.Go(func() { fail(l.membership.run(background)) })
+	inputs.Go(func() { l.lister.run(running) })
+	inputs.Go(func() { l.followHealth(running) })
+	defer func() {
+		stopBackground()
+		inputs.Wait()
+		l.membership.leave(ctx)
+	}()
+	defer context.AfterFunc(running, l.wake)()
+
+	for {
+		if l.stopCause == nil && running.Err() != nil {
+			l.stopCause = context.Cause(running)
+			l.stopDeadline = time.Now().Add(receiverPatience)
+		}
+		next := l.step(background, time.Now())
+		if l.stopCause != nil && l.keys.isEmpty() {
+			break
+		}
+		l.awaitChange(next)
+	}
+	if err := failure.Load(); err != nil {
+		return errors.Join(*err, ctx.Err())
+	}
+	return ctx.Err()
+}
+
+// watch keeps the view up to date, and returns why the watch has ended.
+func (l *spreadLoop) watch(ctx context.Context) error {
+	for e, err := range l.node.Watch(ctx, l.prefix) {
+		if err != nil {
+			return err
+		}
+		l.viewMu.Lock()
+		l.view.Apply(&e, time.Now())
+		concernsPlan := l.view.Concerns(&e, l.lister.current())
+		l.viewMu.Unlock()
+		if concernsPlan {
+			l.wake()
+		}
+	}
+	return quorumlock.ErrClosed // a watch always ends with an error
+}
+
+// followHealth keeps healthErr up to date until ctx ends. One check serves all keys.
+func (l *spreadLoop) followHealth(ctx context.Context) {
+	const problem = "its health check fails in this process, which runs no keys meanwhile"
+	var warning standingWarning
+	defer warning.clear()
+	report := func(err error) (recovered func()) {
+		warning.set(l.spreadCall, problem, err)
+		return func() {}
+	}
+	for l.health.await(ctx, report) == nil {
+		warning.clear()
+		l.healthErr.Store(nil)
+		l.wake()
+		healthy, cancel := context.WithCancelCause(ctx)
+		stopChecks := l.health.watch(healthy, cancel)
+		<-healthy.Done()
+		if cause := context.Cause(healthy); ctx.Err() == nil {
+			l.healthErr.Store(&cause)
+			l.keys.endAll(cause)
+			l.wake()
+			report(cause)
+		}
+		stopChecks()
+		if sleep(ctx, l.health.interval) != nil {
+			return
+		}
+	}
+}
+
+// awaitChange waits until an input has changed, or until next unless that is zero.
+func (l *spreadLoop) awaitChange(next time.Time) {
+	var timeout <-chan time.Time
+	if !next.IsZero() {
+		timeout = time.After(time.Until(next))
+	}
+	select {
+	case <-l.changed:
+	case <-timeout:
+	}
+	<-time.After(l.planDelay())
+	select {
+	case <-l.changed: // the next plan covers this change too
+	default:
+	}
+}
+
+func (l *spreadLoop) planDelay() time.Duration {
+	return minPlanDelay + time.Duration(l.lister.current().Len())*planDelayPerKey
+}
+
+// step makes one plan and carries it out. It returns when the next plan is due without a change, or the zero time.
+func (l *spreadLoop) step(ctx context.Context, now time.Time) (next time.Time) {
+	local, established := l.localState(now)
+	plan, isSynced := l.plan(local, now)
+	l.keys.giveUp(plan.GiveUp)
+	for _, claim := range plan.Take {
+		l.keys.take(ctx, l.session, claim)
+	}
+	next = earliest(plan.Next, established)
+	if l.stopCause != nil {
+		l.keys.withdrawClaims(l.stopCause)
+		mayHaveReceiver := plan.HasOtherReceiver || !isSynced
+		if mayHaveReceiver && now.Before(l.stopDeadline) {
+			next = earliest(next, l.stopDeadline)
+		} else {
+			l.keys.endAll(l.stopCause)
+		}
+	}
+	return earliest(next, l.reporter.report(local, plan.Leaderless, l.keys, now))
+}
+
+// localState ends the terms that the member must no longer have, and returns what the member knows of itself. established
+// is when a new member becomes established, or the zero time.
+func (l *spreadLoop) localState(now time.Time) (local spread.Local, established time.Time) {
+	if session := l.membership.session(); session != l.session {
+		l.session = session
+		l.acceptingSince = time.Time{}
+	}
+	if l.session != nil {
+		local.Session = l.session.ID()
+	}
+	local.List = l.keys.applyList(l.lister.current())
+	healthErr := l.healthErr.Load()
+	if healthErr != nil {
+		l.keys.endAll(*healthErr) // the last plan may have taken keys just as the check failed
+	}
+	switch {
+	case l.stopCause != nil:
+		local.State = spread.Stopping
+	case healthErr != nil:
+		local.State = spread.Unhealthy
+	case local.List == nil:
+		local.State = spread.NoList
+	default:
+		local.State, established = l.seniority(now)
+	}
+	if !local.State.Accepts() || l.session == nil {
+		l.acceptingSince = time.Time{}
+	}
+	local.AcceptingSince = l.acceptingSince
+	return local, established
+}
+
+// seniority returns the state of a member that accepts keys, and when that state ends.
+func (l *spreadLoop) seniority(now time.Time) (state spread.State, until time.Time) {
+	if l.acceptingSince.IsZero() {
+		l.acceptingSince = now
+	}
+	followsCrash, atRiskFor := impl(l.node).CrashRisk()
+	remaining := max(spread.EstablishedAfter-now.Sub(l.acceptingSince), atRiskFor)
+	switch {
+	case remaining <= 0:
+		return spread.Established, time.Time{}
+	case followsCrash:
+		return spread.Restarted, now.Add(remaining)
+	}
+	return spread.New, now.Add(remaining)
+}
+
+// plan returns an empty plan while the view is incomplete.
+func (l *spreadLoop) plan(local spread.Local, now time.Time) (plan spread.Plan, isSynced bool) {
+	l.viewMu.Lock()
+	defer l.viewMu.Unlock()
+	if !l.view.Synced() {
+		return spread.Plan{}, false
+	}
+	local.Claims = l.keys.claims(l.session, func(key string) bool { return l.view.Holds(local.Session, key) })
+	return l.planner.Plan(l.view, local, now), true
+}
+
+// earliest returns the earlier of two times, where the zero time means never.
+func earliest(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}

@@ -1,0 +1,135 @@
+package election
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
+	"github.com/quorumlock/quorumlock/internal/pkg/spread"
+)
+
+// A membership keeps this process a member of a spread: it holds the shared lock, and publishes the member's report there.
+//
+// The member has a session of its own. So the locks of that session are exactly the member's keys, whatever else the
+// process locks under the same prefix.
+type membership struct {
+	*spreadCall
+	report        atomic.Pointer[string]
+	reportChanged chan struct{}
+	current       atomic.Pointer[quorumlock.Session] // the last session, which may have ended
+}
+
+func newMembership(call *spreadCall) *membership {
+	return &membership{spreadCall: call, reportChanged: make(chan struct{}, 1)}
+}
+
+func (m *membership) lockName() string { return m.prefix + spread.LockSuffix }
+
+// session returns the member's session, or nil while it has none.
+func (m *membership) session() *quorumlock.Session {
+	if s := m.current.Load(); s != nil && s.Err() == nil {
+		return s
+	}
+	return nil
+}
+
+// publish sets the report, which run sends in the background.
+func (m *membership) publish(report string) {
+	m.report.Store(&report)
+	signal(m.reportChanged)
+}
+
+// run joins the spread once there is a report, and joins again after each loss. It returns when ctx ends, or with an error
+// that a retry cannot fix.
+func (m *membership) run(ctx context.Context) error {
+	m.closeResumedSessions(ctx)
+	select {
+	case <-m.reportChanged:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	delays := backoff.Exponential{Min: minBackoff, Max: defaultMaxBackoff}
+	for {
+		start := time.Now()
+		isFinal, err := m.joinAndStay(ctx)
+		if isFinal || ctx.Err() != nil {
+			return err
+		}
+		m.log.Warn("not a member of the spread, joining again", "err", err)
+		m.wake()
+		if err := sleep(ctx, nextDelay(&delays, true /* failed */, time.Since(start))); err != nil {
+			return err
+		}
+	}
+}
+
+// closeResumedSessions frees the keys that a client with an identity has taken over from its former process. No function
+// runs for those keys.
+func (m *membership) closeResumedSessions(ctx context.Context) {
+	for _, hold := range m.node.Resumed() {
+		if hold.Name() == m.lockName() {
+			_ = hold.Session().Close(ctx) // after an error, the close continues in the background
+		}
+	}
+}
+
+// joinAndStay holds the shared lock until it is lost. isFinal reports that a retry cannot succeed.
+func (m *membership) joinAndStay(ctx context.Context) (isFinal bool, err error) {
+	session := m.session()
+	if session == nil {
+		if session, err = m.node.OpenSession(ctx); err != nil {
+			return !quorumlock.Retryable(err), err
+		}
+		m.current.Store(session)
+		m.wake()
+	}
+	published := *m.report.Load()
+	hold, err := session.Acquire(ctx, m.lockName(), quorumlock.Shared(), quorumlock.Value(published))
+	if err != nil {
+		return session.Err() == nil && !quorumlock.Retryable(err), err
+	}
+	held, cancel := hold.Context(ctx)
+	defer cancel()
+	m.sendReports(held, hold, published)
+	return false, context.Cause(held)
+}
+
+// sendReports publishes each new report until ctx ends.
+func (m *membership) sendReports(ctx context.Context, hold *quorumlock.Hold, published string) {
+	delays := backoff.Exponential{Min: minBackoff, Max: defaultMaxBackoff}
+	for ctx.Err() == nil {
+		report := *m.report.Load()
+		if report == published {
+			select {
+			case <-m.reportChanged:
+			case <-ctx.Done():
+			}
+			continue
+		}
+		err := hold.SetValue(ctx, report)
+		if err == nil {
+			published = report
+			delays.Reset()
+		} else if ctx.Err() == nil {
+			m.log.Warn("cannot tell the other members of the spread about this process", "err", err)
+			published = "" // the value may or may not have changed
+			_ = sleep(ctx, delays.Next())
+		}
+	}
+}
+
+// leave closes the session, which frees every lock that is left. It must be called only after all functions have returned.
+func (m *membership) leave(ctx context.Context) {
+	session := m.session()
+	if session == nil {
+		return
+	}
+	detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
+	defer cancel()
+	detached, stop := link.WithQuorum(detached, m.node) // do not wait once the quorum is lost
+	defer stop()
+	m.log.Info("left the spread", "release", session.Close(detached))
+}

@@ -1,0 +1,47 @@
+package election
+
+import (
+	"context"
+	"log/slog"
+	"time"
+)
+
+// watchForStuck reports a lead function that is still running a grace period after its term has ended. The caller closes
+// returned when the function returns, and then calls wait. A running term needs no goroutine for this, which matters to a
+// spread with many keys.
+func (c *config) watchForStuck(t *Term, log *slog.Logger, returned <-chan struct{}) (wait func()) {
+	finished := make(chan struct{})
+	stop := context.AfterFunc(t.ctx, func() {
+		defer close(finished)
+		c.reportIfStuck(t, log, returned)
+	})
+	return func() {
+		if hasStarted := !stop(); hasStarted {
+			<-finished
+		}
+	}
+}
+
+func (c *config) reportIfStuck(t *Term, log *slog.Logger, returned <-chan struct{}) {
+	select {
+	case <-returned: // with a grace period of 0, the next select could choose either case
+		return
+	default:
+	}
+	select {
+	case <-returned:
+		return
+	case <-time.After(c.grace):
+	}
+	log.Error("function ignores that its term has ended", "token", t.Token(), "cause", t.Err(), "for", c.grace)
+	if c.stuckTerms != nil {
+		c.stuckTerms.Store(t, t.Name())
+		defer func() {
+			<-returned
+			c.stuckTerms.Delete(t)
+		}()
+	}
+	if c.onStuck != nil {
+		c.onStuck(t)
+	}
+}

@@ -1,0 +1,174 @@
+package spread
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+const (
+	// EstablishedAfter is how long a member is New.
+	EstablishedAfter = 20 * time.Second
+	// imbalancePatience is how long the established members must have been out of balance before a running key moves. So
+	// members that join together get their keys in one step, and the functions of removed keys have time to return.
+	imbalancePatience = 10 * time.Second
+	// departurePatience is how long no running key moves after a member with keys has left. It is longer than a step of a
+	// rolling update, whose remaining steps restore the balance without further moves.
+	departurePatience = 30 * time.Second
+	// maxImbalance ends that wait, in case members keep leaving.
+	maxImbalance = 5 * time.Minute
+
+	// startDelay is how long a new member leaves free keys alone, so that members which start together share them.
+	startDelay = time.Second
+	// claimPatience is how long a free key waits for the member that should take it. That member may be dead, or may not
+	// list the key.
+	claimPatience = 2 * time.Second
+	// minTerm is how long a member that stays keeps a key, whoever waits for it. A waiter that had meant the former holder
+	// withdraws in that time.
+	minTerm = 2 * time.Second
+	// leaderlessAfter is how long a key is free before it is reported.
+	leaderlessAfter = 5 * time.Second
+)
+
+// Local is what a member knows of itself, beside the view.
+type Local struct {
+	// Session is the zero ID while the process is not a member.
+	Session sessions.ID
+	State   State
+	// AcceptingSince is when the member last began to accept keys.
+	AcceptingSince time.Time
+	List           *List
+	// Claims has the keys that the member has requested, and that the view does not show as granted yet. The value is the
+	// From of the Claim.
+	Claims map[string]sessions.ID
+}
+
+// A Claim is a key that a member should request.
+type Claim struct {
+	Key string
+	// From is the holder that the member should queue behind. It is the zero ID for a free key.
+	From sessions.ID
+}
+
+// A Plan is what one member should do now.
+type Plan struct {
+	Take []Claim
+	// GiveUp has the keys whose term should end, because the next holder is waiting. It also has the claims to withdraw.
+	GiveUp []string
+	// Leaderless has the listed keys that have been free for some seconds.
+	Leaderless []string
+	// HasOtherReceiver reports whether any other member accepts keys.
+	HasOtherReceiver bool
+	// Next is when the plan changes even without an event, or the zero time.
+	Next time.Time
+}
+
+// A Planner makes the plans of one member. It remembers only since when it has seen what. The zero value is ready.
+type Planner struct {
+	freeSince      map[string]time.Time
+	histories      map[sessions.ID]history
+	lastDeparture  time.Time
+	imbalanceSince time.Time // zero while there is no imbalance
+}
+
+// A history is what earlier plans have seen of a member that accepts keys.
+type history struct {
+	keys     int
+	lastGain time.Time // when keys last grew; zero if the member has never had a key
+}
+
+// Plan returns the member's next steps. The view must be synced.
+func (p *Planner) Plan(view *View, local Local, now time.Time) Plan {
+	r := newRound(view, local, now)
+	p.updateHistories(r)
+	free, abandoned := r.unplacedKeys()
+	p.updateFreeKeys(r, free)
+	r.giveUpKeys()
+	p.rebalance(r) // before the loads include keys that nobody has requested yet, since those depend on the list
+	p.placeFreeKeys(r, free)
+	r.placeAbandonedKeys(abandoned)
+	return r.plan
+}
+
+func (p *Planner) updateHistories(r *round) {
+	current := make(map[sessions.ID]history, len(r.members))
+	for _, m := range inState(r.members, Established, New, Restarted) {
+		h := p.histories[m.member]
+		if m.keys > h.keys {
+			h.lastGain = r.now
+		}
+		h.keys = m.keys
+		current[m.member] = h
+	}
+	for id, h := range p.histories {
+		_, stays := current[id]
+		if hadKeys := !h.lastGain.IsZero(); hadKeys && !stays {
+			p.lastDeparture = r.now
+		}
+	}
+	p.histories = current
+}
+
+func (p *Planner) updateFreeKeys(r *round, free []string) {
+	current := make(map[string]time.Time, len(free))
+	for _, key := range free {
+		since := cmp.Or(p.freeSince[key], r.now)
+		current[key] = since
+		if r.hasPassed(since.Add(leaderlessAfter)) {
+			r.plan.Leaderless = append(r.plan.Leaderless, key)
+		}
+	}
+	p.freeSince = current
+}
+
+// placeFreeKeys gives the keys without a holder to the members that are the least likely to crash.
+func (p *Planner) placeFreeKeys(r *round, free []string) {
+	free = slices.DeleteFunc(free, r.isClaimed)
+	receivers := r.firstChoice([]State{Established}, []State{New}, []State{Restarted})
+	shares := fill(receivers, len(free))
+	if len(free) == 0 || !r.accepts() || !r.hasPassed(r.local.AcceptingSince.Add(startDelay)) {
+		return
+	}
+	for i, receiver := range receivers {
+		// A member that is still getting keys is only busy.
+		isStalled := shares[i] > 0 && r.hasPassed(p.histories[receiver.member].lastGain.Add(claimPatience))
+		for _, key := range free[:shares[i]] {
+			isOwn := receiver.member == r.local.Session
+			if isOwn || isStalled && r.hasPassed(p.freeSince[key].Add(claimPatience)) {
+				r.plan.Take = append(r.plan.Take, Claim{Key: key})
+			}
+		}
+		free = free[shares[i]:]
+	}
+}
+
+// rebalance takes running keys from the members that have too many.
+func (p *Planner) rebalance(r *round) {
+	moves := transfers(inState(r.members, Established))
+	if len(moves) == 0 || r.local.State != Established {
+		p.imbalanceSince = time.Time{}
+		return
+	}
+	p.imbalanceSince = cmp.Or(p.imbalanceSince, r.now)
+	if !r.hasPassed(p.imbalanceSince.Add(imbalancePatience)) {
+		return
+	}
+	if !r.hasPassed(p.lastDeparture.Add(departurePatience)) && !r.hasPassed(p.imbalanceSince.Add(maxImbalance)) {
+		return
+	}
+	moves = slices.DeleteFunc(moves, func(t transfer) bool { return t.to != r.local.Session })
+	if len(moves) == 0 {
+		return
+	}
+	movable := r.movableKeys()
+	for _, t := range moves {
+		keys := movable[t.from]
+		// There are fewer keys than the transfers need only if the lists differ.
+		end := min(t.skip+t.count, len(keys))
+		for _, key := range keys[max(end-t.count, 0):end] {
+			r.plan.Take = append(r.plan.Take, Claim{Key: key, From: t.from})
+		}
+	}
+}

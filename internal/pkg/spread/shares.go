@@ -1,0 +1,93 @@
+package spread
+
+import (
+	"slices"
+
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// The functions of this file divide keys among members. The members plan at different moments, and must still agree. So
+// if any member has carried out a part of a result, the functions return the rest of that same result.
+
+// A load is the number of keys that a member holds or is about to get.
+type load struct {
+	member sessions.ID
+	state  State
+	keys   int
+}
+
+// inState returns the members that have one of the states, in the same order.
+func inState(members []*load, states ...State) []*load {
+	return slices.DeleteFunc(slices.Clone(members), func(m *load) bool { return !slices.Contains(states, m.state) })
+}
+
+// fill adds count keys to the members with the fewest keys, and returns how many each member gets. Of members with
+// equally many keys, the first is preferred.
+func fill(members []*load, count int) (shares []int) {
+	shares = make([]int, len(members))
+	for count > 0 && len(members) > 0 {
+		fewest := slices.MinFunc(members, func(a, b *load) int { return a.keys - b.keys }).keys
+		for i, m := range members {
+			if m.keys == fewest && count > 0 {
+				m.keys++
+				shares[i]++
+				count--
+			}
+		}
+	}
+	return shares
+}
+
+// A transfer moves a number of running keys from one member to another.
+type transfer struct {
+	from, to sessions.ID
+	// skip is the number of the donor's keys that go to earlier receivers.
+	skip, count int
+}
+
+// transfers returns the fewest moves after which the members' numbers of keys differ by at most one.
+func transfers(members []*load) (all []transfer) {
+	surplus := surpluses(members)
+	to := 0
+	for from, donor := range members {
+		for given := 0; given < surplus[from]; {
+			for surplus[to] >= 0 {
+				to++
+			}
+			count := min(surplus[from]-given, -surplus[to])
+			all = append(all, transfer{from: donor.member, to: members[to].member, skip: given, count: count})
+			given += count
+			surplus[to] += count
+		}
+	}
+	return all
+}
+
+// surpluses returns by how many keys each member exceeds its even share. A member that lacks keys has a negative surplus.
+func surpluses(members []*load) []int {
+	if len(members) == 0 {
+		return nil
+	}
+	total := 0
+	for _, m := range members {
+		total += m.keys
+	}
+	even := total / len(members)
+	remainder := total % len(members)
+	surplus := make([]int, len(members))
+	// Some members have one key more than the others. It saves a move to choose those that have that key already.
+	for i, m := range members {
+		surplus[i] = m.keys - even
+		if m.keys > even && remainder > 0 {
+			surplus[i]--
+			remainder--
+		}
+	}
+	for i, m := range members {
+		if m.keys <= even && remainder > 0 {
+			surplus[i]--
+			remainder--
+		}
+	}
+	return surplus
+}

@@ -1,0 +1,150 @@
+package spread
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// A View is what a watch of the prefix has shown of the members and of the locks of the keys.
+type View struct {
+	prefix  string
+	synced  bool             // the snapshot is complete
+	members []member         // oldest first
+	locks   map[string]*lock // by key; a free key has no entry
+}
+
+// A request identifies a hold or a wait.
+type request struct {
+	session sessions.ID
+	number  uint64
+}
+
+type member struct {
+	request
+	state State
+}
+
+type lock struct {
+	holders   []request // several only if another program has taken the name in shared or counted mode
+	waiters   []request
+	token     fencing.Token
+	grantedAt time.Time // when the view learned of the grant
+}
+
+// holder returns the session that holds the lock, or the zero ID.
+func (l *lock) holder() sessions.ID { return firstSession(l.holders) }
+
+// successor returns the session that gets the lock next, or the zero ID.
+func (l *lock) successor() sessions.ID { return firstSession(l.waiters) }
+
+func firstSession(requests []request) sessions.ID {
+	if len(requests) == 0 {
+		return sessions.ID{}
+	}
+	return requests[0].session
+}
+
+// NewView returns a view that has seen no event.
+func NewView(prefix string) *View { return &View{prefix: prefix, locks: make(map[string]*lock)} }
+
+// Synced reports whether the view is complete.
+func (v *View) Synced() bool { return v.synced }
+
+// Holds reports whether the session holds the key's lock.
+func (v *View) Holds(session sessions.ID, key string) bool {
+	l := v.locks[key]
+	return l != nil && l.holder() == session
+}
+
+// Concerns reports whether an event can change the plan of a member with this list. Other programs may use other locks
+// under the same prefix at a high rate.
+func (v *View) Concerns(e *locktype.Event, list *List) bool {
+	key, isAboutOneLock := strings.CutPrefix(e.Name, v.prefix)
+	if !isAboutOneLock || key == LockSuffix {
+		return true
+	}
+	isMember := slices.ContainsFunc(v.members, func(m member) bool { return m.session == e.Session })
+	return isMember || list.Has(key)
+}
+
+// Apply updates the view from an event of the watch.
+func (v *View) Apply(e *locktype.Event, now time.Time) {
+	switch e.Kind {
+	case locktype.EventMissed:
+		*v = *NewView(v.prefix)
+	case locktype.EventSynced:
+		v.synced = true
+	case locktype.EventSnapshot:
+		for i := range e.Locks {
+			v.applySnapshot(&e.Locks[i], now)
+		}
+	default:
+		v.applyChange(e, now)
+	}
+}
+
+// applySnapshot applies the events that would have led to the lock's state.
+func (v *View) applySnapshot(info *locktype.LockInfo, now time.Time) {
+	for _, h := range info.Holders {
+		v.applyChange(&locktype.Event{Kind: locktype.EventGranted, Name: info.Name, Session: h.Session, Hold: h.Hold, Token: h.Token, Value: h.Value}, now)
+	}
+	for _, w := range info.Waiters {
+		v.applyChange(&locktype.Event{Kind: locktype.EventQueued, Name: info.Name, Session: w.Session, Hold: w.Hold}, now)
+	}
+}
+
+func (v *View) applyChange(e *locktype.Event, now time.Time) {
+	if key := strings.TrimPrefix(e.Name, v.prefix); key == LockSuffix {
+		v.applyToMembers(e)
+	} else {
+		v.applyToKey(key, e, now)
+	}
+}
+
+func (v *View) applyToMembers(e *locktype.Event) {
+	r := request{e.Session, e.Hold}
+	index := slices.IndexFunc(v.members, func(m member) bool { return m.request == r })
+	report, isReport := ParseReport(e.Value)
+	switch {
+	case e.Kind == locktype.EventGranted && isReport:
+		v.members = append(v.members, member{request: r, state: report.State})
+	case index < 0:
+	case e.Kind == locktype.EventValue:
+		v.members[index].state = report.State
+	case e.Kind == locktype.EventReleased, e.Kind == locktype.EventLost:
+		v.members = slices.Delete(v.members, index, index+1)
+	}
+}
+
+func (v *View) applyToKey(key string, e *locktype.Event, now time.Time) {
+	l := v.locks[key]
+	if l == nil {
+		l = new(lock)
+		v.locks[strings.Clone(key)] = l // the name may be part of a large message
+	}
+	r := request{e.Session, e.Hold}
+	switch e.Kind {
+	case locktype.EventGranted:
+		l.waiters = without(l.waiters, r)
+		l.holders = append(l.holders, r)
+		l.token = e.Token
+		l.grantedAt = now
+	case locktype.EventQueued:
+		l.waiters = append(l.waiters, r)
+	case locktype.EventLeft, locktype.EventReleased, locktype.EventLost:
+		l.waiters = without(l.waiters, r)
+		l.holders = without(l.holders, r)
+	}
+	if len(l.holders) == 0 && len(l.waiters) == 0 {
+		delete(v.locks, key)
+	}
+}
+
+func without(requests []request, r request) []request {
+	return slices.DeleteFunc(requests, func(other request) bool { return other == r })
+}
