@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
@@ -61,19 +62,20 @@ var static embed.FS
 
 // A handler serves the dashboard of one node.
 type handler struct {
-	node          *quorumlock.Node
-	opts          Options
-	crossOrigin   *http.CrossOriginProtection
-	scanSem       chan struct{} // semaphore for scans of all locks
-	history       *history
-	surveys       surveyCache
-	cursors       cursorCache
-	streamLimiter requestLimiter // open event streams
-	servers       sync.Map       // maps each *http.Server to a context that is canceled at its shutdown
-	holdLimiter   requestLimiter // requests that hold or wait for a lock
-	flushInterval time.Duration  // time between two batches of live events
-	quorumTimeout time.Duration  // bounds the quorum check before a backup
-	bodyTimeout   time.Duration  // bounds reading a request body; for a streaming request that holds a lock, only its first line
+	node           *quorumlock.Node
+	opts           Options
+	crossOrigin    *http.CrossOriginProtection
+	scanSem        chan struct{} // semaphore for scans of all locks
+	history        *history
+	surveys        surveyCache
+	cursors        cursorCache
+	lastSpreadScan atomic.Pointer[spreadScan]
+	streamLimiter  requestLimiter // open event streams
+	servers        sync.Map       // maps each *http.Server to a context that is canceled at its shutdown
+	holdLimiter    requestLimiter // requests that hold or wait for a lock
+	flushInterval  time.Duration  // time between two batches of live events
+	quorumTimeout  time.Duration  // bounds the quorum check before a backup
+	bodyTimeout    time.Duration  // bounds reading a request body; for a streaming request that holds a lock, only its first line
 }
 
 // New returns the handler of a node's dashboard. Mount it with http.StripPrefix, as in the package's example. The

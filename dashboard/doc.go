@@ -4,11 +4,11 @@
 //	mux.Handle("/quorumlock/", http.StripPrefix("/quorumlock", dashboard.New(node, dashboard.Options{})))
 //
 // The first page is an overview for the operator on call: health with the next step, where each singleton (election)
-// runs, members, charts of the last hour, the longest waits, the blocking sessions and recent events. The other pages
-// show locks, searchable by name, owner or session and sorted by name, wait, age or queue length; one lock with its
-// holders, tokens, wait queue and history; sessions; the processes that lock without running a replica; the
-// application's leader elections, which are built on locks; jobs; the busiest locks; and, on the Live page, lock events
-// as they happen. To try it:
+// runs, the keys of each spread on each process, members, charts of the last hour, the longest waits, the blocking
+// sessions and recent events. The other pages show locks, searchable by name, owner or session and sorted by name,
+// wait, age or queue length; one lock with its holders, tokens, wait queue and history; sessions; the processes that
+// lock without running a replica; the application's leader elections, which are built on locks; jobs; the busiest
+// locks; and, on the Live page, lock events as they happen. To try it:
 //
 //	go run ./examples/dashboard # then open http://127.0.0.1:7680/quorumlock/
 //
@@ -19,8 +19,9 @@
 //
 // # Read access
 //
-// The handler does not authenticate readers. It shows the names of locks and owners to any caller that reaches it. Wrap
-// it in the application's own authentication, or listen on a port that only operators reach.
+// The handler does not authenticate readers. It shows the names of locks and owners to any caller that reaches it. It
+// also shows the last error of a failing election, with the usual credentials masked. Wrap the handler in the
+// application's own authentication, or listen on a port that only operators reach.
 //
 // The Host header of a request must be an IP address, localhost, the host of a voting replica, or one of
 // Options.AllowedHosts. This prevents DNS rebinding, in which another site resolves its own name to this server's
@@ -57,7 +58,8 @@
 //
 // The first page reads only the strict locks that have waiters or a value. It reads the whole fast tier if that has
 // waiters or at most 10,000 locks. The page waits two seconds for this scan, which then continues in the background.
-// All readers share its result for twenty times its duration, but at least a second and at most a minute.
+// All readers share its result for twenty times its duration, but at least a second and at most a minute. The scan
+// runs twice if a process has joined a spread since the last one.
 //
 // From New until the node is closed, the handler records the history of the last hour: it polls Node.Status every 5 s,
 // and reads Node.Watch while there are at most 100,000 locks and 2,000 changes a second. The history needs about 10 MB.

@@ -70,6 +70,8 @@ var templateFuncs = template.FuncMap{
 	"trimErrorPrefix":       func(cause string) string { return strings.TrimPrefix(cause, "quorumlock: ") },
 	"message":               health.Parse,
 	"otherWarnings":         health.OtherWarnings,
+	"spreadRows":            spreadRows,
+	"singletonRows":         singletonRows,
 	"columns":               columns,
 	"link":                  pageURL,
 	"pager":                 newPager,

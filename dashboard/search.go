@@ -7,7 +7,6 @@ import (
 	"math"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/quorumlock/quorumlock"
@@ -123,22 +122,6 @@ func (h *handler) loadLocks(ctx context.Context, r *http.Request) (any, error) {
 	return v, err
 }
 
-// loadElections lists the locks that are used for leader election. It recognizes them by the value, such as an address,
-// that the holder (the leader) or a waiter (a candidate) publishes. An election without values is indistinguishable
-// from any other lock, so it appears only with the "all" parameter.
-func (h *handler) loadElections(ctx context.Context, r *http.Request) (any, error) {
-	prefix, after, limit, err := parsePaging(r, "prefix")
-	if err != nil {
-		return nil, err
-	}
-	v := api.Elections{Stale: usesStaleReads(ctx), Prefix: prefix, All: r.URL.Query().Get("all") != "", Limit: limit, After: after}
-	key := pageKey{prefix: prefix, filter: "elections " + strconv.FormatBool(v.All), after: after, limit: limit}
-	v.Elections, v.Previous, v.Next, err = h.listByName(ctx, key, func(info *quorumlock.LockInfo) bool {
-		return v.All || isElection(info)
-	})
-	return v, err
-}
-
 // listByName returns one page of the matching locks in name order, and the "after" cursors of the previous and next
 // pages.
 func (h *handler) listByName(ctx context.Context, key pageKey, matches func(*quorumlock.LockInfo) bool,
@@ -182,6 +165,11 @@ func (h *handler) scanLocks(ctx context.Context, prefix string, visit func(*quor
 		return err
 	}
 	defer release()
+	return h.scanBothTiers(ctx, prefix, visit)
+}
+
+// scanBothTiers is scanLocks for a caller that holds a scan permit.
+func (h *handler) scanBothTiers(ctx context.Context, prefix string, visit func(*quorumlock.LockInfo)) error {
 	switch fast := quorumlock.FastPrefix; {
 	case strings.HasPrefix(prefix, fast):
 		return h.scanFastLocks(ctx, prefix, visit)

@@ -14,11 +14,11 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
-// This file finds the locks that the overview page shows: elections, and those that have waiters.
+// This file finds the locks that the overview page shows: elections, spreads, and those that have waiters.
 
 const (
 	overviewRows = 6 // rows in each contention table of the overview page
-	electionRows = 8 // rows in its table of singletons
+	electionRows = 8 // rows in its tables of singletons and of spreads
 	// maxIdleFastLocks is the size up to which the fast tier is scanned although nothing waits there. Unlike the scan of
 	// the strict tier, that one reads every lock.
 	maxIdleFastLocks = 10_000
@@ -44,10 +44,48 @@ func emptySurvey(partial string) surveyResult {
 	return surveyResult{Overview: api.Overview{Contended: []api.Lock{}, Blockers: []api.Blocker{}, Partial: partial}}
 }
 
-// survey scans the locks once. slots are the partitions of the fast tier. The cost omits the wait for the first fast lock,
-// which lasts seconds if a slot's owner is dead: that is no load, and the singletons are about to move.
+// survey scans the locks. slots are the partitions of the fast tier.
 func (h *handler) survey(ctx context.Context, slots []api.Slot) (_ surveyResult, cost time.Duration) {
 	s, start := newSurvey(), time.Now()
+	if last := h.lastSpreadScan.Load(); last != nil {
+		s.knownSpreads = last.index
+	}
+	cost, err := h.scanForSurvey(ctx, slots, s)
+	h.lastSpreadScan.Store(&spreadScan{index: s.foundSpreads, finished: time.Now()})
+	if hasNewMembers := !s.knownSpreads.includes(s.foundSpreads); hasNewMembers && ctx.Err() == nil {
+		// The scan has taken their keys for singletons. It has no order, so it may see a key before its spread.
+		again := newSurvey()
+		again.knownSpreads = s.foundSpreads
+		firstCost := cost
+		cost, err = h.scanForSurvey(ctx, slots, again)
+		cost += firstCost
+		s = again
+	}
+	v := surveyResult{Overview: s.overview()}
+	v.ScannedAt = start
+	countCtx, cancel := context.WithTimeout(ctx, overviewQueryTimeout) // it waits for the slots' owners
+	defer cancel()
+	if countErr := h.countHeldKeys(countCtx, v.Spreads); countErr != nil {
+		v.Spreads = nil // they would seem to run no key
+		err = cmp.Or(err, countErr)
+	}
+	if err != nil {
+		v.Partial = err.Error() // the reason why the result is incomplete
+	} else {
+		v.Waiters = new(s.waiters)
+	}
+	for _, locks := range [][]api.Lock{v.Elections, v.Spreads, v.Contended} {
+		for i := range locks {
+			locks[i].Stale = usesStaleReads(ctx)
+		}
+	}
+	return v, cost
+}
+
+// scanForSurvey adds the locks of one scan to s. The cost omits the wait for the first fast lock, which lasts seconds if a
+// slot's owner is dead: that is no load, and the singletons are about to move.
+func (h *handler) scanForSurvey(ctx context.Context, slots []api.Slot, s *survey) (cost time.Duration, err error) {
+	start := time.Now()
 	release, err := h.acquireScanPermit(ctx)
 	if err == nil {
 		defer release()
@@ -61,19 +99,7 @@ func (h *handler) survey(ctx context.Context, slots []api.Slot) (_ surveyResult,
 			s.add(info)
 		})
 	}
-	v := surveyResult{Overview: s.overview()}
-	v.ScannedAt = start
-	if err != nil {
-		v.Partial = err.Error() // the reason why the result is incomplete
-	} else {
-		v.Waiters = new(s.waiters)
-	}
-	for _, locks := range [][]api.Lock{v.Elections, v.Contended} {
-		for i := range locks {
-			locks[i].Stale = usesStaleReads(ctx)
-		}
-	}
-	return v, cost
+	return cost, err
 }
 
 // surveyStrictTier visits the strict locks that have waiters or a value, and perhaps others.
@@ -107,6 +133,10 @@ func skipsFastTier(locks, waits int) bool { return waits == 0 && locks > maxIdle
 type survey struct {
 	elections     ranking
 	electionCount int
+	spreads       ranking
+	spreadCount   int
+	knownSpreads  spreadIndex // from an earlier scan; it recognizes the keys
+	foundSpreads  spreadIndex // by this scan
 	longest       ranking
 	waiters       waiterCounts
 	waits         map[string]int // by session
@@ -115,16 +145,33 @@ type survey struct {
 
 func newSurvey() *survey {
 	leaderlessFirst := func(l *quorumlock.LockInfo) int64 { return int64(min(len(l.Holders), 1)) }
+	troubledFirst := func(l *quorumlock.LockInfo) int64 {
+		if s := toAPISpread(l); s.Failing > 0 || s.Leaderless > 0 {
+			return 0
+		}
+		return 1
+	}
 	return &survey{
+		spreads:   ranking{limit: electionRows, key: troubledFirst},
 		elections: ranking{limit: electionRows, key: leaderlessFirst},
 		longest:   ranking{limit: overviewRows, key: sortKeys["wait"]},
 		waits:     make(map[string]int), blockers: make(map[string]*api.Blocker),
+
+		foundSpreads: make(spreadIndex),
 	}
 }
 
 func (s *survey) add(info *quorumlock.LockInfo) {
+	isSpread := s.foundSpreads.add(info)
+	_, isKey := s.knownSpreads.prefixOfKey(info)
 	switch {
-	case isElection(info):
+	case isSpread:
+		s.spreads.add(info)
+		s.spreadCount++
+		s.waiters.Standbys += len(info.Waiters)
+	case isKey && !s.knownSpreads.blocksOutsider(info):
+		s.waiters.Standbys += len(info.Waiters)
+	case !isKey && isElection(info):
 		s.elections.add(info)
 		s.electionCount++
 		s.waiters.Standbys += len(info.Waiters)
@@ -145,6 +192,10 @@ func (s *survey) overview() api.Overview {
 	v := api.Overview{
 		Elections: s.elections.toAPILocks(1 /* maxWaiters */), ElectionCount: s.electionCount,
 		Contended: s.longest.toAPILocks(1 /* maxWaiters */), Blockers: []api.Blocker{},
+		Spreads: s.spreads.toAPILocks(1 /* maxWaiters */), SpreadCount: s.spreadCount,
+	}
+	for i := range v.Spreads {
+		v.Spreads[i].Spread = toAPISpread(&s.spreads.locks[i].info)
 	}
 	for _, b := range s.blockers {
 		b.SessionWaits = s.waits[b.Session]

@@ -75,7 +75,7 @@ var commands = []command{
 	{"close-session", "ID", "end a session without its owner's consent, and all that it holds",
 		`close-session -reason "process hangs" 3.1.2`, (*tool).closeSession},
 	{"clients", "[OWNER]", "the processes without a replica, and the replica that each is connected to", "clients worker", (*tool).clients},
-	{"elections", "[PREFIX]", "the locks whose holder or candidates publish a value, such as an address", "elections leader/", (*tool).elections},
+	{"elections", "[PREFIX]", "where each singleton runs, and how the keys of each spread are placed", "elections leader/", (*tool).elections},
 	{"jobs", "[PREFIX]|[forget NAME]", "the scheduled jobs and the last claimed run of each; or delete a job's record", `jobs forget -reason "clock was ahead" nightly`, (*tool).jobs},
 	{"busiest", "", "the names requested most through each replica in -url", "busiest", (*tool).busiest},
 	{"watch", "[PREFIX]", "stream lock events", "watch -json invoice/", (*tool).watch},

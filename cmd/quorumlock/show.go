@@ -88,6 +88,9 @@ func (t *tool) elections() func(context.Context, []string) error {
 	return listCommand(t, "elections.json", "prefix", "NAME\tLEADER\tVALUE\tTOKEN\tLEADER FOR\tCANDIDATES",
 		func(p api.Elections) ([]api.Lock, string) { return p.Elections, p.Next },
 		func(l api.Lock) string {
+			if l.Spread != nil {
+				return formatSpreadRow(l)
+			}
 			h := firstHolder(l)
 			return formatCells(shellQuote(l.Name), h.Owner, h.Value, h.Token, heldFor(h, l.Stale), l.WaiterCount)
 		})

@@ -165,6 +165,9 @@ type Lock struct {
 	NextFrom     int       `json:"nextFrom,omitempty"`    // the "from" parameter for the next page of waiters, if any
 	Standby      bool      `json:"standby,omitempty"`     // the lock is that of an election or a job, so its waiters are no contention
 
+	// Set if this is the shared lock of a spread. Only in elections.json and in the "spreads" of cluster.json.
+	Spread *Spread `json:"spread,omitempty"`
+
 	// Only in lock.json: the lock's recent changes that this replica has recorded, newest first, and the time since
 	// which that list is complete.
 	Changes      []Change  `json:"changes,omitempty"`
@@ -276,7 +279,8 @@ type OneSession struct {
 }
 
 // Elections are elections.json: the locks that look like leader elections, because a holder or a waiter publishes a
-// value.
+// value. A spread is listed as its shared lock. Its keys are listed only with "all", or with a prefix that is longer than
+// the spread's.
 type Elections struct {
 	Stale     bool   `json:"stale,omitempty"` // there is no quorum, so the data is the replica's last known state
 	Prefix    string `json:"prefix"`

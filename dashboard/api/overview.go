@@ -14,6 +14,9 @@ type Overview struct {
 	Elections     []Lock    `json:"elections,omitempty"`     // the first few elections, each with its first candidate: those without a leader, and then by name
 	ElectionCount int       `json:"electionCount,omitempty"` // number of elections that the scan found
 	ScannedAt     time.Time `json:"scannedAt,omitzero"`      // when the locks were scanned; the result of a slow scan is reused for a while
+
+	Spreads     []Lock `json:"spreads,omitempty"`     // the shared locks of the first few spreads, those with failing or leaderless keys first; neither they nor their keys count as elections
+	SpreadCount int    `json:"spreadCount,omitempty"` // number of spreads that the scan found
 }
 
 // A Blocker is a session that holds locks that others wait for.

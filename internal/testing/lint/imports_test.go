@@ -75,7 +75,7 @@ var mayImport = map[string][]string{
 	// Packages built on the public API.
 	"app":                    {".", "fencing", "internal/node", "internal/pkg/hostport", "internal/pkg/logqueue", "internal/pkg/secrets", "internal/typed"},
 	"election":               {"internal/pkg/backoff", "internal/pkg/check", "internal/pkg/cron", "internal/pkg/spread", "internal/pkg/proc", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
-	"dashboard":              {".", "dashboard/api", "sessions", "fencing", "internal/typed", "internal/node", "internal/protocol", "internal/engine/raft", "internal/cluster/health", "internal/pkg/cron"},
+	"dashboard":              {".", "dashboard/api", "queue", "sessions", "fencing", "internal/typed", "internal/node", "internal/protocol", "internal/engine/raft", "internal/cluster/health", "internal/pkg/cron", "internal/pkg/spread"},
 	"dashboard/...":          {}, // programs that read the JSON link no Raft
 	"cmd/...":                {"internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed", "internal/cluster/health"},
 	"adapters/...":           {".", "fencing", "adapters/internal/...", "locktest"},

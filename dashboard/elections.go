@@ -1,0 +1,98 @@
+package dashboard
+
+import (
+	"context"
+	"maps"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/pkg/spread"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+)
+
+// loadElections lists the locks that are used for leader election. It recognizes them by the value, such as an address,
+// that the holder (the leader) or a waiter (a candidate) publishes. An election without values is indistinguishable
+// from any other lock, so it appears only with the "all" parameter.
+//
+// A spread has one row. Its keys appear only with "all", or with a prefix that is longer than the spread's.
+func (h *handler) loadElections(ctx context.Context, r *http.Request) (any, error) {
+	prefix, after, limit, err := parsePaging(r, "prefix")
+	if err != nil {
+		return nil, err
+	}
+	v := api.Elections{Stale: usesStaleReads(ctx), Prefix: prefix, All: r.URL.Query().Get("all") != "", Limit: limit, After: after}
+	key := pageKey{prefix: prefix, filter: "elections " + strconv.FormatBool(v.All), after: after, limit: limit}
+	filter := electionFilter{
+		page:        key,
+		spreads:     make(spreadIndex),
+		findSpreads: func() spreadIndex { return h.findSpreads(ctx, key) },
+	}
+	summaries := make(map[string]*api.Spread) // by the name of the shared lock
+	v.Elections, v.Previous, v.Next, err = h.listByName(ctx, key, func(info *quorumlock.LockInfo) bool {
+		if s := toAPISpread(info); s != nil {
+			summaries[info.Name] = s
+		}
+		return v.All || filter.matches(info)
+	})
+	if err != nil {
+		return nil, err
+	}
+	for i, row := range v.Elections {
+		v.Elections[i].Spread = summaries[row.Name]
+	}
+	return v, h.countHeldKeys(ctx, v.Elections)
+}
+
+// An electionFilter selects the rows of one page of elections. It must see the locks in name order.
+type electionFilter struct {
+	page        pageKey
+	spreads     spreadIndex
+	findSpreads func() spreadIndex // nil once it has been called
+}
+
+func (f *electionFilter) matches(info *quorumlock.LockInfo) bool {
+	if f.spreads.add(info) {
+		return true
+	}
+	if !isElection(info) || f.hidesKey(info) {
+		return false
+	}
+	if f.findSpreads == nil || !f.mayHaveMissedSpread(info.Name) {
+		return true
+	}
+	maps.Copy(f.spreads, f.findSpreads())
+	f.findSpreads = nil
+	return !f.hidesKey(info)
+}
+
+// hidesKey reports whether the lock is a key of a spread, and the search does not ask for particular keys.
+func (f *electionFilter) hidesKey(info *quorumlock.LockInfo) bool {
+	prefix, isKey := f.spreads.prefixOfKey(info)
+	return isKey && len(f.page.prefix) <= len(prefix)
+}
+
+// mayHaveMissedSpread reports whether the name could be a key of a spread whose shared lock the filter has not seen. That
+// lock may be on an earlier page. It may also be still to come, since a key such as "#general" sorts ahead of it.
+func (f *electionFilter) mayHaveMissedSpread(name string) bool {
+	sortsAhead := func(r rune) bool { return r <= rune(spread.LockSuffix[0]) }
+	return f.page.after != "" || strings.ContainsFunc(name, sortsAhead)
+}
+
+// findSpreads scans for the spreads under a page's prefix. Later pages reuse a recent scan, or else paging through many
+// elections would take quadratic time. The caller must hold a scan permit.
+func (h *handler) findSpreads(ctx context.Context, page pageKey) spreadIndex {
+	if last := h.lastSpreadScan.Load(); page.after != "" && last.isCurrentFor(page.prefix) {
+		return last.index
+	}
+	ctx, cancel := context.WithTimeout(protocol.PreferNotable(ctx), pageLoadTimeout/2) // the listing needs time too
+	defer cancel()
+	index := make(spreadIndex)
+	// After an incomplete scan, some keys may get rows of their own. That is better than no page.
+	_ = h.scanBothTiers(ctx, page.prefix, func(info *quorumlock.LockInfo) { index.add(info) })
+	h.lastSpreadScan.Store(&spreadScan{prefix: page.prefix, index: index, finished: time.Now()})
+	return index
+}
