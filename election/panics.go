@@ -3,6 +3,7 @@ package election
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"runtime/debug"
 )
 
@@ -27,10 +28,10 @@ func recovering(fn func() error) (err error) {
 	return fn()
 }
 
-// errorAttrs returns the attributes with which to log a result of recovering.
-func errorAttrs(err error) []any {
+// withStack adds the stack to a logger if err, a result of recovering, is a panic.
+func withStack(log *slog.Logger, err error) *slog.Logger {
 	if p, ok := err.(*panicError); ok {
-		return []any{"err", err, "stack", p.stack}
+		return log.With("stack", p.stack)
 	}
-	return []any{"err", err}
+	return log
 }

@@ -558,7 +558,7 @@ func TestElectionHealth(t *testing.T) {
 		one := s.run(x, 1, until, check(1))
 		simtest.Elapse(time.Minute)
 		require.Zero(t, leader(t, x, 4), "it does not campaign")
-		require.Contains(t, fmt.Sprint(x.Node(1).Status().Warnings), `election "lead": its health check fails`)
+		require.Contains(t, fmt.Sprint(x.Node(1).Status().Warnings), `election "lead" is failing in this process: its health check fails: sick`)
 		be(1, nil)
 		simtest.Elapse(2 * time.Second)
 		require.Empty(t, x.Node(1).Status().Warnings)

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/quorumlock/quorumlock"
+	internalnode "github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
 	"github.com/quorumlock/quorumlock/internal/pkg/spread"
@@ -65,7 +66,8 @@ func Spread(ctx context.Context, node *quorumlock.Node, prefix string,
 	if err := errors.Join(check.Context(ctx), spread.CheckPrefix(prefix), c.checkForSpread()); err != nil {
 		return err
 	}
-	c.log = logqueue.New(cmp.Or(c.log, impl(node).ReportLogger())).With("spread", prefix)
+	log := logqueue.New(cmp.Or(c.log, impl(node).ReportLogger()))
+	c.log = log.With("spread", prefix)
 	defer logqueue.Flush(c.log, logFlushTimeout)
 	stats := impl(node).SpreadStats()
 	defer stats.Retain(prefix)()
@@ -116,7 +118,7 @@ func (s *spreadCall) wake() { signal(s.changed) }
 
 // warn adds a warning to the node's Status until remove is called.
 func (s *spreadCall) warn(problem string, err error) (remove func()) {
-	return impl(s.node).AddWarning(fmt.Sprintf("spread %s: %s: %v", check.Quote(s.prefix), problem, err))
+	return impl(s.node).AddWarning(fmt.Sprintf("spread %s: %s: %s", check.Quote(s.prefix), problem, internalnode.PublicErrorText(err)))
 }
 
 func (s *spreadCall) updateStats(update func(*quorumlock.SpreadStats)) {

@@ -128,7 +128,7 @@ func (r *keyRunner) reportOutcome(termErr, err error) (failed bool) {
 	_, hasPanicked := err.(*panicError)
 	switch {
 	case hasPanicked, termErr == nil && err != nil:
-		r.set.log.Error("function failed", append([]any{"key", r.Key}, errorAttrs(err)...)...)
+		withStack(r.set.log, err).Error("function failed", "key", r.Key, "err", err)
 		r.set.setFailure(r.Key, functionFailed, err)
 	case errors.Is(termErr, quorumlock.ErrLost):
 		if r.session.Err() == nil { // the loss of the session is logged once, and not for each key

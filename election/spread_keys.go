@@ -81,12 +81,12 @@ func (s *keySet) claims(session *quorumlock.Session, isGranted func(key string) 
 }
 
 // giveUp ends the terms of keys that go to other members.
-func (s *keySet) giveUp(keys []string) {
+func (s *keySet) giveUp(keys []string, cause error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, key := range keys {
 		if r := s.runners[key]; r != nil {
-			r.end(errKeyMoves)
+			r.end(cause)
 		}
 	}
 }

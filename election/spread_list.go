@@ -140,7 +140,7 @@ func (w *standingWarning) set(call *spreadCall, problem string, err error) {
 		return
 	}
 	w.clear()
-	call.log.Warn(problem, errorAttrs(err)...)
+	withStack(call.log, err).Warn(problem, "err", err)
 	w.text = text
 	w.remove = call.warn(problem, err)
 }

@@ -1,6 +1,7 @@
 package election
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -171,7 +172,7 @@ func (l *spreadLoop) planDelay() time.Duration {
 func (l *spreadLoop) step(ctx context.Context, now time.Time) (next time.Time) {
 	local, established := l.localState(now)
 	plan, isSynced := l.plan(local, now)
-	l.keys.giveUp(plan.GiveUp)
+	l.keys.giveUp(plan.GiveUp, cmp.Or(l.stopCause, errKeyMoves))
 	for _, claim := range plan.Take {
 		l.keys.take(ctx, l.session, claim)
 	}

@@ -1,0 +1,245 @@
+package spread
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+const prefix = "p/"
+
+// A world has members that share one view, and carries out their plans.
+type world struct {
+	view    *View
+	now     time.Time
+	token   fencing.Token
+	members []*planned
+}
+
+type planned struct {
+	Local
+	Planner
+}
+
+func newWorld() *world {
+	w := &world{view: NewView(prefix), now: time.Unix(1e9, 0)}
+	w.apply(locktype.EventSynced, "", sessions.ID{}, "")
+	return w
+}
+
+func (w *world) apply(kind locktype.EventKind, key string, session sessions.ID, value string) {
+	w.token++
+	w.view.Apply(&locktype.Event{Kind: kind, Name: prefix + key, Session: session, Token: w.token, Value: value}, w.now)
+}
+
+func listOf(t *testing.T, keys []string) *List {
+	list, err := NewList(prefix, keys)
+	require.NoError(t, err)
+	return list
+}
+
+func numbered(count int) (keys []string) {
+	for i := range count {
+		keys = append(keys, fmt.Sprint(i))
+	}
+	return keys
+}
+
+func (w *world) join(state State, list *List) *planned {
+	m := &planned{Local: Local{Session: sessions.ID{Replica: uint64(w.token)}, State: state, AcceptingSince: w.now.Add(-time.Minute), List: list}}
+	w.members = append(w.members, m)
+	w.apply(locktype.EventGranted, LockSuffix, m.Session, Report{State: state}.Encode())
+	return m
+}
+
+func (w *world) grant(m *planned, keys ...string) {
+	for _, key := range keys {
+		w.apply(locktype.EventGranted, key, m.Session, "")
+	}
+}
+
+func (w *world) plan(m *planned) Plan { return m.Plan(w.view, m.Local, w.now) }
+
+// planAfter lets all members see the present state, and then lets time pass.
+func (w *world) planAfter(d time.Duration) {
+	for _, m := range w.members {
+		w.plan(m)
+	}
+	w.now = w.now.Add(d)
+}
+
+func (w *world) carryOut(m *planned, c Claim) {
+	if l := w.view.locks[c.Key]; l != nil {
+		w.apply(locktype.EventReleased, c.Key, l.holder(), "")
+	}
+	w.grant(m, c.Key)
+}
+
+// allClaims returns the member that each key should go to.
+func (w *world) allClaims(t *testing.T) map[Claim]*planned {
+	claims := map[Claim]*planned{}
+	for _, m := range w.members {
+		for _, c := range w.plan(m).Take {
+			require.Nil(t, claims[c], "two members claim %q", c.Key)
+			claims[c] = m
+		}
+	}
+	return claims
+}
+
+func (w *world) loads() (loads []int) {
+	for _, m := range w.members {
+		loads = append(loads, newRound(w.view, m.Local, w.now).byID[m.Session].keys)
+	}
+	return loads
+}
+
+// Members plan at different moments. So whichever claim succeeds first, the other claims must stay the same.
+func TestPlansAgreeWhileTheyAreCarriedOut(t *testing.T) {
+	for seed := range uint64(200) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		keys := numbered(1 + random.IntN(40))
+		w := newWorld()
+		for range 1 + random.IntN(6) {
+			w.join(Established, listOf(t, keys))
+		}
+		areHeld := seed%2 == 0
+		if areHeld {
+			for _, key := range keys {
+				w.grant(w.members[random.IntN(1+random.IntN(len(w.members)))], key)
+			}
+			w.planAfter(imbalancePatience)
+		}
+		claims := w.allClaims(t)
+		for len(claims) > 0 {
+			all := slices.SortedFunc(maps.Keys(claims), func(a, b Claim) int { return strings.Compare(a.Key, b.Key) })
+			next := all[random.IntN(len(all))]
+			w.carryOut(claims[next], next)
+			delete(claims, next)
+			require.True(t, maps.Equal(claims, w.allClaims(t)), "seed %d", seed)
+		}
+		require.LessOrEqual(t, slices.Max(w.loads())-slices.Min(w.loads()), 1, "seed %d", seed)
+		require.Len(t, w.view.locks, len(keys))
+	}
+}
+
+func TestDifferentListsComeToRest(t *testing.T) {
+	for seed := range uint64(200) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		w := newWorld()
+		listed := map[string]bool{}
+		for range 2 + random.IntN(5) {
+			share := random.Float64()
+			keys := slices.DeleteFunc(numbered(40), func(string) bool { return random.Float64() > share })
+			w.join(Established, listOf(t, keys))
+			for _, key := range keys {
+				listed[key] = true
+			}
+		}
+		lastMove := 0
+		for round := range 30 {
+			w.planAfter(imbalancePatience)
+			plans := make([]Plan, len(w.members)) // all from the same view, so they can collide
+			for i, m := range w.members {
+				plans[i] = w.plan(m)
+			}
+			for i, m := range w.members {
+				for _, c := range plans[i].Take {
+					require.True(t, m.List.Has(c.Key))
+					if w.view.locks[c.Key] == nil || w.view.Holds(c.From, c.Key) {
+						w.carryOut(m, c)
+						lastMove = round
+					}
+				}
+			}
+		}
+		require.Less(t, lastMove, 20, "seed %d", seed)
+		require.Len(t, w.view.locks, len(listed), "seed %d", seed)
+	}
+}
+
+func TestMembersThatKeepLeavingDoNotBlockTheBalanceForGood(t *testing.T) {
+	w, list := newWorld(), listOf(t, numbered(10))
+	w.grant(w.join(Established, list), numbered(10)...)
+	empty := w.join(Established, list)
+	start := w.now
+	for len(w.plan(empty).Take) == 0 {
+		require.LessOrEqual(t, w.now.Sub(start), maxImbalance)
+		visitor := w.join(New, list)
+		w.grant(visitor, "unlisted")
+		w.plan(empty)
+		w.apply(locktype.EventLost, "unlisted", visitor.Session, "")
+		w.apply(locktype.EventLost, LockSuffix, visitor.Session, "")
+		w.plan(empty)
+		w.now = w.now.Add(departurePatience / 2)
+	}
+	require.Equal(t, maxImbalance, w.now.Sub(start))
+}
+
+func TestFreeKeysGoToTheMembersLeastLikelyToCrash(t *testing.T) {
+	w, list := newWorld(), listOf(t, numbered(6))
+	w.join("of a later release", list)
+	for _, state := range []State{Restarted, New, Established} {
+		best := w.join(state, list)
+		claims := w.allClaims(t)
+		require.Len(t, claims, 6)
+		for _, m := range claims {
+			require.Same(t, best, m)
+		}
+	}
+}
+
+func TestAFreeKeyWaitsOnlyForAMemberThatMakesProgress(t *testing.T) {
+	w, list := newWorld(), listOf(t, numbered(8))
+	quick, slow := w.join(Established, list), w.join(Established, list)
+	for _, c := range w.plan(quick).Take {
+		w.carryOut(quick, c)
+	}
+	for range 2 {
+		w.now = w.now.Add(claimPatience - time.Millisecond)
+		w.carryOut(slow, w.plan(slow).Take[0])
+		require.Empty(t, w.plan(quick).Take)
+	}
+	w.now = w.now.Add(claimPatience)
+	require.Len(t, w.plan(quick).Take, 2)
+}
+
+func TestASlowClaimDoesNotMoveAKeyTwice(t *testing.T) {
+	w, list := newWorld(), listOf(t, []string{"a"})
+	former, winner, loser := w.join(Stopping, list), w.join(New, list), w.join(New, list)
+	w.grant(winner, "a")
+	loser.Claims = map[string]sessions.ID{"a": former.Session}
+	w.apply(locktype.EventQueued, "a", loser.Session, "")
+	require.Empty(t, w.plan(winner).GiveUp)
+	require.Equal(t, []string{"a"}, w.plan(loser).GiveUp)
+
+	w.now = w.plan(winner).Next
+	require.Equal(t, []string{"a"}, w.plan(winner).GiveUp, "the waiter has not withdrawn, so it means this holder")
+}
+
+func TestReportFitsIntoAValue(t *testing.T) {
+	long := slices.Repeat([]string{strings.Repeat("\x01", 100)}, MaxNamedKeys)
+	text := Report{State: New, Keys: 9, Failing: 5, FailingKeys: long, Leaderless: 5, LeaderlessKeys: long}.Encode()
+	require.LessOrEqual(t, len(text), 1024)
+	report, ok := ParseReport(text)
+	require.True(t, ok)
+	require.Equal(t, 5, report.Leaderless)
+}
+
+// Members of later releases must be able to read this value.
+func TestReportFormat(t *testing.T) {
+	report := Report{State: Established, Keys: 3, Failing: 1, FailingKeys: []string{"a"}, Leaderless: 1, LeaderlessKeys: []string{"b"}}
+	require.Equal(t, `{"state":"established","keys":3,"failing":1,"failing_keys":["a"],"leaderless":1,"leaderless_keys":["b"]}`, report.Encode())
+	_, ok := ParseReport("10.0.0.1:8080")
+	require.False(t, ok)
+}
