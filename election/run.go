@@ -241,7 +241,10 @@ func (r *runner) waitBackoff(ctx context.Context, next action, elapsed time.Dura
 	if next == actionRetry {
 		defer impl(r.node).ReportElectionFailure(r.name, functionFailed, r.lastErr)()
 	}
-	return sleep(ctx, nextDelay(&r.backoff, next != actionCampaign, elapsed))
+	waitCtx, cancel := untilClosed(ctx, r.node)
+	defer cancel()
+	_ = sleep(waitCtx, nextDelay(&r.backoff, next != actionCampaign, elapsed))
+	return ctx.Err() // if the node has stopped, the next campaign returns its error
 }
 
 // nextDelay returns the jittered delay after a campaign or term that has lasted for elapsed.
@@ -256,15 +259,34 @@ func nextDelay(b *backoff.Exponential, failed bool, elapsed time.Duration) time.
 	return d/2 + rand.N(d) // 0.5 to 1.5 times d
 }
 
-// awaitHealth waits until the health check succeeds. It returns an error when ctx ends.
+// awaitHealth waits until the health check succeeds, or the node stops. It returns an error when ctx ends.
 func (r *runner) awaitHealth(ctx context.Context) error {
-	return r.health.await(ctx, func(err error) (recovered func()) {
+	if r.health.check == nil {
+		return nil
+	}
+	waitCtx, cancel := untilClosed(ctx, r.node)
+	defer cancel()
+	_ = r.health.await(waitCtx, func(err error) (recovered func()) {
 		r.log.Warn("unhealthy, not campaigning", "err", err)
 		return impl(r.node).ReportElectionFailure(r.name, healthCheckFails, err)
 	})
+	return ctx.Err() // if the node has stopped, the campaign returns its error
 }
 
 func impl(n *quorumlock.Node) *node.Node { return (*node.Node)(n) }
+
+// lifetimeOf returns a context that ends when the node stops.
+func lifetimeOf(n *quorumlock.Node) context.Context { return impl(n).SessionManager().Ctx }
+
+// untilClosed derives a context that also ends when the node stops.
+func untilClosed(parent context.Context, n *quorumlock.Node) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(parent)
+	stop := context.AfterFunc(lifetimeOf(n), cancel)
+	return ctx, func() {
+		stop()
+		cancel()
+	}
+}
 
 func sleep(ctx context.Context, d time.Duration) error {
 	select {

@@ -31,8 +31,8 @@ const (
 // If it fails, hangs or returns too many keys, the last list stays in force. Invalid keys are left out, and a repeated key
 // runs once. All of these are logged, and appear in the warnings of Node.Status. A key runs only in a process that lists it.
 //
-// A process that joins gets its share after about 30 s, so a crash loop does not disturb running keys. The keys of a
-// process that stops move at once, and those of a process that dies move when its session has expired.
+// A process that joins gets its share after about 30 s, or 50 s after a crash. So a crash loop does not disturb running
+// keys. The keys of a process that stops move at once, and those of a process that dies move when its session has expired.
 //
 // The result of lead affects only its own key:
 //

@@ -68,7 +68,11 @@ func (r *keyRunner) pauseAfter(err error) {
 		r.set.log.Warn("cannot take a key", "key", r.Key, "err", err)
 		r.set.setFailure(r.Key, "its lock is refused", err)
 	}
-	_ = sleep(r.ctx, pause)
+	select {
+	case <-time.After(pause):
+	case <-r.session.Done():
+	case <-r.ctx.Done():
+	}
 }
 
 // holdForOneTerm runs a term and the backoff after it, and reports whether another term should follow. It releases the

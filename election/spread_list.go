@@ -89,6 +89,7 @@ func (k *keyLister) call(ctx context.Context) ([]string, error) {
 		case <-ctx.Done():
 			select {
 			case <-returned:
+			case <-lifetimeOf(k.node).Done():
 			case <-time.After(abandonListAfter):
 				k.log.Warn("the function that lists the keys ignores its context, and is left running")
 			}

@@ -83,6 +83,7 @@ func (l *spreadLoop) run(ctx context.Context) error {
 		l.membership.leave(ctx)
 	}()
 	defer context.AfterFunc(running, l.wake)()
+	defer context.AfterFunc(lifetimeOf(l.node), l.wake)()
 
 	for {
 		if l.stopCause == nil && running.Err() != nil {
@@ -157,7 +158,7 @@ func (l *spreadLoop) awaitChange(next time.Time) {
 	case <-l.changed:
 	case <-timeout:
 	}
-	<-time.After(l.planDelay())
+	_ = sleep(lifetimeOf(l.node), l.planDelay())
 	select {
 	case <-l.changed: // the next plan covers this change too
 	default:
@@ -180,7 +181,7 @@ func (l *spreadLoop) step(ctx context.Context, now time.Time) (next time.Time) {
 	if l.stopCause != nil {
 		l.keys.withdrawClaims(l.stopCause)
 		mayHaveReceiver := plan.HasOtherReceiver || !isSynced
-		if mayHaveReceiver && now.Before(l.stopDeadline) {
+		if mayHaveReceiver && l.session != nil && now.Before(l.stopDeadline) {
 			next = earliest(next, l.stopDeadline)
 		} else {
 			l.keys.endAll(l.stopCause)
@@ -226,15 +227,16 @@ func (l *spreadLoop) seniority(now time.Time) (state spread.State, until time.Ti
 	if l.acceptingSince.IsZero() {
 		l.acceptingSince = now
 	}
-	followsCrash, atRiskFor := impl(l.node).CrashRisk()
-	remaining := max(spread.EstablishedAfter-now.Sub(l.acceptingSince), atRiskFor)
-	switch {
-	case remaining <= 0:
-		return spread.Established, time.Time{}
-	case followsCrash:
-		return spread.Restarted, now.Add(remaining)
+	state = spread.New
+	until = l.acceptingSince.Add(spread.NewFor)
+	if impl(l.node).FollowsCrash() {
+		state = spread.Restarted
+		until = l.acceptingSince.Add(spread.RestartedFor)
 	}
-	return spread.New, now.Add(remaining)
+	if now.Before(until) {
+		return state, until
+	}
+	return spread.Established, time.Time{}
 }
 
 // plan returns an empty plan while the view is incomplete.

@@ -54,8 +54,8 @@ func (m *membership) run(ctx context.Context) error {
 	delays := backoff.Exponential{Min: minBackoff, Max: defaultMaxBackoff}
 	for {
 		start := time.Now()
-		isFinal, err := m.joinAndStay(ctx)
-		if isFinal || ctx.Err() != nil {
+		err := m.joinAndStay(ctx)
+		if ctx.Err() != nil || !quorumlock.Retryable(err) {
 			return err
 		}
 		m.log.Warn("not a member of the spread, joining again", "err", err)
@@ -76,12 +76,12 @@ func (m *membership) closeResumedSessions(ctx context.Context) {
 	}
 }
 
-// joinAndStay holds the shared lock until it is lost. isFinal reports that a retry cannot succeed.
-func (m *membership) joinAndStay(ctx context.Context) (isFinal bool, err error) {
+// joinAndStay holds the shared lock until it is lost, and returns why.
+func (m *membership) joinAndStay(ctx context.Context) (err error) {
 	session := m.session()
 	if session == nil {
 		if session, err = m.node.OpenSession(ctx); err != nil {
-			return !quorumlock.Retryable(err), err
+			return err
 		}
 		m.current.Store(session)
 		m.wake()
@@ -89,12 +89,12 @@ func (m *membership) joinAndStay(ctx context.Context) (isFinal bool, err error) 
 	published := *m.report.Load()
 	hold, err := session.Acquire(ctx, m.lockName(), quorumlock.Shared(), quorumlock.Value(published))
 	if err != nil {
-		return session.Err() == nil && !quorumlock.Retryable(err), err
+		return err
 	}
 	held, cancel := hold.Context(ctx)
 	defer cancel()
 	m.sendReports(held, hold, published)
-	return false, context.Cause(held)
+	return context.Cause(held)
 }
 
 // sendReports publishes each new report until ctx ends.

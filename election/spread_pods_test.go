@@ -145,7 +145,6 @@ func TestSpreadGivesNoRunningKeyToAPodInACrashLoop(t *testing.T) {
 			f.start(main, ill)
 		}
 		live(25 * time.Second)
-		live(25 * time.Second)
 		live(40 * time.Second) // longer than a new pod waits
 		require.Zero(t, f.takeCost().moves())
 
@@ -155,7 +154,7 @@ func TestSpreadGivesNoRunningKeyToAPodInACrashLoop(t *testing.T) {
 
 		f.stop(1)
 		require.Equal(t, 15, f.requireAfter(time.Second, 0, 20, 20, 20).moves())
-		require.Equal(t, 15, f.requireAfter(90*time.Second, 15, 15, 15, 15).moves(), "the pod has recovered")
+		require.Equal(t, 15, f.requireAfter(54*time.Second, 15, 15, 15, 15).moves(), "the pod has recovered")
 	})
 }
 

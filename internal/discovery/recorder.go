@@ -2,7 +2,6 @@ package discovery
 
 import (
 	"sync"
-	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
@@ -105,13 +104,11 @@ func (in *Instance) recordLoop() {
 	}
 }
 
-// CrashRisk reports whether the former process on this directory has crashed recently. In a crash loop, remaining is how
-// much longer this process is likely to crash too.
-func (in *Instance) CrashRisk() (followsCrash bool, remaining time.Duration) {
+// FollowsCrash reports whether the former process on this directory has crashed, and this process has not run for long.
+func (in *Instance) FollowsCrash() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	now := in.now()
-	return in.state.CrashesInARow(now) > 0, in.state.TimeToOutliveCrashLoop(now)
+	return in.state.CrashesInARow(in.now()) > 0
 }
 
 func (in *Instance) writeRecord() error {

@@ -129,12 +129,10 @@ func (n *Node) WithQuorum(ctx context.Context) (context.Context, context.CancelF
 	return context.WithCancel(ctx)
 }
 
-// CrashRisk is discovery.Instance.CrashRisk. Only an instance records its crashes.
-func (n *Node) CrashRisk() (followsCrash bool, remaining time.Duration) {
-	if in, ok := n.role.(*Instance); ok {
-		return in.discovery.CrashRisk()
-	}
-	return false, 0
+// FollowsCrash reports whether the node's former process has crashed recently. Only an instance records its crashes.
+func (n *Node) FollowsCrash() bool {
+	in, isInstance := n.role.(*Instance)
+	return isInstance && in.discovery.FollowsCrash()
 }
 
 // Client returns the node's Client, or false for a replica or an instance.

@@ -1,10 +1,6 @@
 package state
 
-import (
-	"time"
-
-	"github.com/quorumlock/quorumlock/internal/discovery/timing"
-)
+import "github.com/quorumlock/quorumlock/internal/discovery/timing"
 
 // CrashesInARow returns how many processes in a row have ended on the instance's directory without Shutdown. The count
 // starts again once a process has run twice as long as its predecessor, within the bounds of package timing.
@@ -23,15 +19,6 @@ func (s *State) RecentCrashes(now Time) int {
 		return 0
 	}
 	return s.Crashes
-}
-
-// TimeToOutliveCrashLoop returns how much longer the process must run to have outlived its predecessor by a safe margin.
-// It returns 0 if the instance is not in a crash loop.
-func (s *State) TimeToOutliveCrashLoop(now Time) time.Duration {
-	if !s.IsInCrashLoop(now) {
-		return 0
-	}
-	return max(min(2*s.FormerUptime, timing.CrashMemory)-now.Uptime, 0)
 }
 
 // IsInCrashLoop reports whether the process is likely to crash. A single crash may have had an outside cause.

@@ -9,8 +9,10 @@ import (
 )
 
 const (
-	// EstablishedAfter is how long a member is New.
-	EstablishedAfter = 20 * time.Second
+	// NewFor and RestartedFor are how long a member is New or Restarted, before it is Established. With imbalancePatience,
+	// both leave every member time to get its share within a minute.
+	NewFor       = 20 * time.Second
+	RestartedFor = 40 * time.Second
 	// imbalancePatience is how long the established members must have been out of balance before a running key moves. So
 	// members that join together get their keys in one step, and the functions of removed keys have time to return.
 	imbalancePatience = 10 * time.Second
