@@ -72,8 +72,9 @@ func (all InstanceInfos) trusted() InstanceInfos {
 func (all InstanceInfos) oldestAge() (oldest time.Duration) {
 	hasHealthyVoter := all.Has(func(m InstanceInfo) bool { return m.Voting && m.Crashes == 0 })
 	for _, m := range all {
-		isRiskierThanAVoter := m.Crashes > 0 && hasHealthyVoter
-		if !m.InCrashLoop && !isRiskierThanAVoter {
+		hasCrashed := m.Crashes > 0
+		isDistrusted := m.InCrashLoop || hasCrashed && hasHealthyVoter
+		if !isDistrusted {
 			oldest = max(oldest, m.Age+m.ReportAge)
 		}
 	}

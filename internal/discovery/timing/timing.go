@@ -38,8 +38,8 @@ const (
 const (
 	// maxRestartDelay is the longest time for which Kubernetes delays the restart of a container in a crash loop.
 	maxRestartDelay = 5 * time.Minute
-	// CrashMemory is the longest time for which a process must run before the crashes of its predecessors no longer count.
-	// Kubernetes resets the delay of a crash loop after the same time. The shortest time is ProvenAge.
+	// CrashMemory bounds how long an instance remembers its crashes. It forgets them once a process has run for between
+	// ProvenAge and CrashMemory. Kubernetes resets the delay of a crash loop after the same time.
 	CrashMemory = 2 * maxRestartDelay
 	// ProvenAge is the age from which an instance is proven, however old the other instances are. A bad version mostly
 	// crashes sooner.

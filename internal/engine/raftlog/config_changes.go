@@ -18,7 +18,7 @@ func (s *Store) noteConfigChanges(updates []raftpb.Update) {
 				s.mu.Lock()
 				n := s.node(raftio.NodeInfo{ShardID: u.ShardID, ReplicaID: u.ReplicaID})
 				n.configChangesEnd = e.Index
-				n.outlastsLastChange = !isRemovalOf(u.ReplicaID, e)
+				n.isKnownToStay = !isRemovalOf(u.ReplicaID, e)
 				s.mu.Unlock()
 			}
 		}
@@ -47,7 +47,7 @@ func (s *Store) maySendCommit(shard, replica, index uint64) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	n := s.node(raftio.NodeInfo{ShardID: shard, ReplicaID: replica})
-	return !n.outlastsLastChange || n.hasSavedConfigCommits(index)
+	return !n.isKnownToStay || n.hasSavedConfigCommits(index)
 }
 
 // AwaitConfigCommits waits until a replica would restart with every membership change up to index, which must be

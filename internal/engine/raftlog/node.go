@@ -25,8 +25,8 @@ type node struct {
 
 	// configChangesEnd is an index after which the log has no membership change. It may be higher than the last one's.
 	configChangesEnd uint64
-	// outlastsLastChange is set if this process has saved the last membership change, and that does not remove this replica.
-	outlastsLastChange bool
+	// isKnownToStay is set if the last membership change keeps this replica. It is unset if an earlier process saved that change.
+	isKnownToStay bool
 
 	// logRange is the index range of the stored entries, or zero if the replica never had any. Entry i is at
 	// locations[i-logRange.first].
