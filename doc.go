@@ -99,6 +99,9 @@
 //		return export(ctx, term.Token()) // ctx is canceled before another process leads
 //	}, election.Retry(30*time.Second))
 //
+// election.Spread holds one such election for each of many keys, such as tenants, and divides the keys evenly among the
+// processes.
+//
 // # Jobs that run once
 //
 // A lock does not make a scheduled job run once: a short job can finish and release the lock before an instance with a

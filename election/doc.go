@@ -1,5 +1,6 @@
 // Package election runs a function in at most one process, and fails over to another when that one dies. [Run] is for
-// a function that runs all the time, and [Cron] for one that runs on a schedule.
+// a function that runs all the time, and [Cron] for one that runs on a schedule. [Spread] runs a function for each of many
+// keys, and divides the keys evenly among the processes.
 //
 //	err := election.Run(ctx, node, "exporter", func(ctx context.Context, term *election.Term) error {
 //		return export(ctx, term.Token()) // until ctx ends

@@ -68,6 +68,25 @@ func ExampleCampaign() {
 	// true
 }
 
+func ExampleSpread() {
+	node, done := openOne()
+	defer done()
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	defer cancel()
+
+	listTenants := func(context.Context) ([]string, error) { return []string{"acme"}, nil }
+	err := election.Spread(ctx, node, "tenant/", listTenants, func(ctx context.Context, tenant string, term *election.Term) error {
+		fmt.Println("polling", tenant, "under the lock", term.Name())
+		cancel() // a service does this on SIGTERM
+		<-ctx.Done()
+		return ctx.Err()
+	})
+	fmt.Println(errors.Is(err, context.Canceled))
+	// Output:
+	// polling acme under the lock tenant/acme
+	// true
+}
+
 func ExampleObserve() {
 	node, done := openOne()
 	defer done()

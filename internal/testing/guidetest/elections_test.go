@@ -33,6 +33,30 @@ func singleton(ctx context.Context, node *quorumlock.Node, mux *http.ServeMux, e
 	return err
 }
 
+func spreadTenants(ctx context.Context, node *quorumlock.Node, listTenants func(context.Context) ([]string, error), poll func(context.Context, string, fencing.Token) error) error {
+	err := election.Spread(ctx, node, "tenant/", listTenants, func(ctx context.Context, tenant string, term *election.Term) error {
+		return poll(ctx, tenant, term.Token()) // ctx is canceled before another instance gets this tenant
+	})
+	return err
+}
+
+func TestSpreadRunsEachTenantOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		listTenants := func(context.Context) ([]string, error) { return []string{"acme", "globex", "initech", "umbrella"}, nil }
+		var polls atomic.Int32
+		stop := serveOnAll(t, func(ctx context.Context, node *quorumlock.Node) error {
+			return spreadTenants(ctx, node, listTenants, func(ctx context.Context, _ string, _ fencing.Token) error {
+				polls.Add(1)
+				<-ctx.Done()
+				return ctx.Err()
+			})
+		})
+		time.Sleep(5 * time.Second)
+		require.EqualValues(t, 4, polls.Load())
+		stop()
+	})
+}
+
 func every(ctx context.Context, node *quorumlock.Node, interval time.Duration, report func(context.Context, time.Time, fencing.Token) error) error {
 	err := election.Cron(ctx, node, "report", election.Every(interval), func(ctx context.Context, planned time.Time, token fencing.Token) error {
 		return report(ctx, planned, token) // ctx is canceled if the job's lock is lost, or 8 s after SIGTERM
