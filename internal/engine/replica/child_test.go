@@ -2,8 +2,10 @@ package replica
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -30,9 +32,10 @@ func childProcessIn(t *testing.T, attr *syscall.SysProcAttr, role string, args .
 	cmd.SysProcAttr = attr
 	out, err := cmd.StdoutPipe()
 	require.NoError(t, err)
-	cmd.Stderr = os.Stderr
-	if os.Getenv("QUORUMLOCK_TEST_LOG") == "" {
-		cmd.Stderr = nil
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	if os.Getenv("QUORUMLOCK_TEST_LOG") != "" {
+		cmd.Stderr = io.MultiWriter(&stderr, os.Stderr)
 	}
 	err = cmd.Start()
 	if attr != nil && errors.Is(err, fs.ErrPermission) {
@@ -50,8 +53,13 @@ func childProcessIn(t *testing.T, attr *syscall.SysProcAttr, role string, args .
 	t.Cleanup(stop)
 	lines := bufio.NewScanner(out)
 	next = func() string {
-		hung := time.AfterFunc(enough, func() { _ = cmd.Process.Kill() })
-		defer func() { require.True(t, hung.Stop(), "child %q was silent for %v", role, enough) }()
+		hung := time.AfterFunc(enough, func() { quit(cmd.Process) })
+		defer func() {
+			if !hung.Stop() {
+				stop() // its output is complete only then
+				t.Fatalf("child %q was silent for %v. Its log and its goroutines:\n%s", role, enough, &stderr)
+			}
+		}()
 		for lines.Scan() {
 			if line, ok := strings.CutPrefix(lines.Text(), "> "); ok {
 				return line
@@ -61,6 +69,13 @@ func childProcessIn(t *testing.T, attr *syscall.SysProcAttr, role string, args .
 	}
 	require.Equal(t, "started", next(), "the child did not run role %q", role)
 	return next, stop
+}
+
+// quit ends a process. Where there are signals, it prints its goroutines first.
+func quit(p *os.Process) {
+	if err := p.Signal(syscall.SIGQUIT); err != nil {
+		_ = p.Kill()
+	}
 }
 
 // childRoles are what TestChildProcess does when it runs as a child.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -172,7 +173,7 @@ func TestReplicaSnapshotWaitsForADescriptor(t *testing.T) {
 	require.Equal(t, "written", next())
 }
 
-// lacks is a slog.Handler that tells of each time that a descriptor was missed.
+// lacks is a slog.Handler that tells of each time that a descriptor was missed, whatever it was needed for.
 type lacks struct {
 	slog.Handler
 	what chan string
@@ -180,28 +181,63 @@ type lacks struct {
 
 func (l *lacks) Enabled(context.Context, slog.Level) bool { return true }
 
-func (l *lacks) Handle(_ context.Context, r slog.Record) error {
-	if strings.Contains(r.Message, "cannot accept") || strings.Contains(r.Message, "waits for a file descriptor") {
-		select {
-		case l.what <- r.Message:
-		default:
+func (l *lacks) Handle(ctx context.Context, r slog.Record) error {
+	r.Attrs(func(a slog.Attr) bool {
+		if err, ok := a.Value.Any().(error); ok && outOfDescriptors(err) {
+			select {
+			case l.what <- r.Message:
+			default: // the replica tries again, and logs again
+			}
 		}
+		return true
+	})
+	return l.Handler.Handle(ctx, r)
+}
+
+// A recordingDialer remembers the connections that a replica has dialed.
+type recordingDialer struct {
+	mu    sync.Mutex
+	conns []net.Conn
+}
+
+func (d *recordingDialer) dial(ctx context.Context, address string) (net.Conn, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	if err == nil {
+		d.conns = append(d.conns, conn)
 	}
-	return nil
+	return conn, err
+}
+
+// hangUpAndExhaust closes the connections and takes all descriptors, before the replica can dial again.
+func (d *recordingDialer) hangUpAndExhaust() ([]*os.File, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, conn := range d.conns {
+		_ = conn.Close() // the replica may have closed it
+	}
+	d.conns = nil
+	return testenv.TakeAllDescriptors()
 }
 
 // childFewToReceive is replica 3. At each new command "exhaust N" it takes all descriptors, and gives
 // one back whenever one is missed, until it has taken over a snapshot.
+//
+// It also hangs up on its peers. So it lacks a connection on which to answer, as it does by chance after a change of leader.
 func childFewToReceive(args []string) error {
 	members := make(map[uint64]string)
 	for i, addr := range args[1:] {
 		members[uint64(i+1)] = addr
 	}
-	lacks := &lacks{Handler: slog.DiscardHandler, what: make(chan string, 1)}
+	log := slog.NewTextHandler(os.Stderr, nil) // the parent shows it if this process falls silent
+	lacks := &lacks{Handler: log, what: make(chan string, 1)}
+	var dialer recordingDialer
 	m, orders := newListMachine(), make(chan string, 1000)
 	m.apply1 = func(cmd []byte) { orders <- string(cmd) }
 	e, err := childReplica(args[0], members[3], m, func(o *Config) {
 		o.ReplicaID, o.Members, o.Logger, o.ElectionTimeout = 3, members, slog.New(lacks), 500*time.Millisecond
+		o.Dial = dialer.dial
 	})
 	if err != nil {
 		return err
@@ -212,14 +248,14 @@ func childFewToReceive(args []string) error {
 			continue
 		}
 		last = order
-		files, err := testenv.TakeAllDescriptors()
+		m.mu.Lock()
+		before := m.restored
+		m.mu.Unlock()
+		files, err := dialer.hangUpAndExhaust()
 		if err != nil {
 			return err
 		}
 		fmt.Println("> exhausted")
-		m.mu.Lock()
-		before := m.restored
-		m.mu.Unlock()
 		for {
 			m.mu.Lock()
 			now, changed := m.restored, m.changed
@@ -229,7 +265,7 @@ func childFewToReceive(args []string) error {
 			}
 			select {
 			case what := <-lacks.what:
-				fmt.Println(">", what)
+				fmt.Println("> missed:", what)
 				testenv.GiveBack(&files, 1)
 			case <-changed:
 			}
@@ -252,7 +288,10 @@ func TestReplicaReceivesSnapshotWithFewDescriptors(t *testing.T) {
 	}
 	c.open(1, 2)
 	next, _ := childProcess(t, "few-to-receive", testenv.MemoryDir(t), c.options[1].Address, c.options[2].Address, c.options[3].Address)
-	const byEngine = "the Raft engine waits for a file descriptor"
+	const (
+		byEngine = "missed: the Raft engine waits for a file descriptor"
+		byDial   = "missed: cannot connect"
+	)
 	missed := make(map[string]int)
 	for round := 0; round < 3 || missed[byEngine] < 2 && round < 30; round++ {
 		c.propose(1, fmt.Sprint("exhaust ", round))
@@ -261,12 +300,13 @@ func TestReplicaReceivesSnapshotWithFewDescriptors(t *testing.T) {
 		c.proposeUntilCompacted(1)
 		network.Reconnect()
 		line := next()
-		for ; strings.Contains(line, "cannot accept") || strings.Contains(line, "waits for"); line = next() {
+		for ; strings.HasPrefix(line, "missed: "); line = next() {
 			missed[line]++
 		}
 		require.Equal(t, "received", line)
 	}
 	require.Greater(t, missed[byEngine], 1)
+	require.Positive(t, missed[byDial])
 	c.propose(1, "end")
 	require.Equal(t, fmt.Sprint("has before the end: ", slices.Index(c.running[1].snapshotOfList(), "end")), next())
 	require.Equal(t, "ended", next())
