@@ -127,6 +127,32 @@ groups:
         annotations:
           summary: The singleton {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} keeps failing
           description: Its function or its health check fails again and again, or it keeps losing its lock. The log has the errors. The alert ends once a process leads, and nothing has failed for ten minutes.
+      - alert: QuorumlockSpreadLeaderless
+        # Every process that lists a key reports it. A hand-off is too short to be counted.
+        expr: max by (job, name, exported_name) (quorumlock_spread_keys_leaderless) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Keys of the spread {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} have no leader
+          description: "{{ $value }} keys run nowhere. `quorumlock elections` names some of them, and shows which processes are unhealthy."
+      - alert: QuorumlockSpreadFailing
+        # A failing key keeps its lock, so the alert above misses it. The range bridges its move to another process.
+        expr: max by (job, name, exported_name) (max_over_time(quorumlock_spread_keys_failing[1m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: Keys of the spread {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} keep failing
+          description: "`quorumlock elections` names some of the keys, and their processes. `quorumlock status` shows the last error of such a process."
+      - alert: QuorumlockSpreadListFailing
+        expr: quorumlock_spread_list_failing == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot list the keys of the spread {{ or $labels.exported_name $labels.name }}"
+          description: Its last list stays in force, so it starts no new key and stops no removed key. Its log has the error.
       - alert: QuorumlockElections
         # The counter adds up all Raft groups, and has_leader has a series for each.
         expr: |

@@ -83,8 +83,9 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	}
 	c.collectGroups(out, &current.Status)
 	probe := &labelProbe{Metric: prometheus.MustNewConstMetric(build, prometheus.GaugeValue, 1, version())}
-	out <- probe // must precede the jobs and elections
+	out <- probe // must precede the jobs, elections and spreads
 	collectJobsAndElections(out, &current.Stats, probe)
+	collectSpreads(out, current.Spreads, probe)
 	collectTime(out, founded, current.Founded)
 	collectTime(out, certificateStart, current.CertificateStart)
 	collectTime(out, certificateExpiry, current.Certificate)

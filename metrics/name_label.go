@@ -8,7 +8,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// Jobs and elections have the label "name", because Prometheus sets "job" to the scrape job. But a program may add a
+// Jobs, elections and spreads have the label "name", because Prometheus sets "job" to the scrape job. But a program may add a
 // constant label "name" with prometheus.WrapRegistererWith, and a duplicate label fails the whole scrape. The
 // collector's label then becomes "exported_name", which is how Prometheus itself resolves such a conflict.
 //
@@ -40,7 +40,7 @@ func (p *labelProbe) freeLabel() string {
 	return label
 }
 
-// A namedFamily has one series for each job or election.
+// A namedFamily has one series for each job, election or spread.
 type namedFamily struct {
 	name string
 	kind prometheus.ValueType

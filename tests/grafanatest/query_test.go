@@ -100,6 +100,7 @@ func (s *scene) play(t *testing.T) {
 	<-expired.Done()
 
 	runJobAndSingleton(t, one)
+	runSpread(t, two)
 	for i := range 20 { // of each group some
 		require.NoError(t, one.Do(ctx, fmt.Sprint("many/", i), nothing))
 		_, err = one.Acquire(ctx, fmt.Sprint("kept/", i))
@@ -149,6 +150,15 @@ func runJobAndSingleton(t *testing.T, n *quorumlock.Node) {
 	})
 }
 
+// runSpread returns when a spread holds its keys, and stops the spread when the test ends.
+func runSpread(t *testing.T, n *quorumlock.Node) {
+	t.Helper()
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	running.Go(func() { _ = new(tenants).run(t.Context(), n) })
+	testenv.Eventually(t, "the spread holds its keys", func() bool { return n.Stats().Spreads["tenant/"].Leading == tenantCount })
+}
+
 // lag has one replica fall behind, and returns its instance.
 func (s *scene) lag(t *testing.T) string {
 	t.Helper()
@@ -176,7 +186,7 @@ func nothing(context.Context, fencing.Token) error { return nil }
 // ofCalls are the panels that have nothing to show before someone asks for a lock.
 var ofCalls = []string{"Acquire latency", "Hold duration", "Proposal latency", "Apply duration", "Log sync latency", "Commands per batch", "Busiest names",
 	"Time since job success", "Jobs overdue", "Job duration", "Job failures and skips", "Singleton leaders", "Singleton failures",
-	"Time since a lost or unknown run"}
+	"Time since a lost or unknown run", "Spread keys", "Spread keys not running", "Spread failures"}
 
 // Every query of the dashboard is answered, with the labels that its legend names.
 func TestQueriesAreAnswered(t *testing.T) {
@@ -323,6 +333,7 @@ func requireNumbers(t *testing.T, answers map[string]promql.Matrix) {
 	require.EqualValues(t, 3, last("Voters A"))
 	require.GreaterOrEqual(t, last("Locks A"), 21.0, "20 that are kept, and one of a few")
 	require.EqualValues(t, 1, last("Singleton leaders A", "name", "mailer"))
+	require.EqualValues(t, tenantCount, last("Spread keys A", "instance", "app-2:9090"))
 	require.Positive(t, last("Job duration A", "name", "report"))
 	require.Positive(t, last("Term A"))
 	require.Positive(t, last("Grants A", "instance", "app-1:9090"))

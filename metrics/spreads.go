@@ -1,0 +1,31 @@
+package metrics
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quorumlock/quorumlock"
+)
+
+// A spread may have 100,000 keys, so its prefix is its only label.
+var (
+	spreadKeys           = &namedFamily{"spread_keys", prometheus.GaugeValue, "Keys in this process's list for election.Spread."}
+	spreadKeysHeld       = &namedFamily{"spread_keys_held", prometheus.GaugeValue, "Keys of a spread whose lock this process holds, including failing keys."}
+	spreadKeysFailing    = &namedFamily{"spread_keys_failing", prometheus.GaugeValue, "Keys of a spread whose function has failed in this process, and has not run for long since."}
+	spreadKeysLeaderless = &namedFamily{"spread_keys_leaderless", prometheus.GaugeValue, "Keys in this process's list that no process has held for some seconds."}
+	spreadListFailing    = &namedFamily{"spread_list_failing", prometheus.GaugeValue, "1 if this process's last call for the list of keys has failed, hangs or was refused."}
+	spreadFailures       = &namedFamily{"spread_failures_total", prometheus.CounterValue, "Terms of a spread's keys in this process that were lost, or that an error or a panic of the function ended."}
+)
+
+func collectSpreads(out chan<- prometheus.Metric, spreads map[string]quorumlock.SpreadStats, probe *labelProbe) {
+	for prefix, s := range spreads {
+		emit := func(f *namedFamily, value float64) {
+			out <- namedSeries{family: f, probe: probe, name: prefix, value: value}
+		}
+		emit(spreadKeys, float64(s.Keys))
+		emit(spreadKeysHeld, float64(s.Leading))
+		emit(spreadKeysFailing, float64(s.Failing))
+		emit(spreadKeysLeaderless, float64(s.Leaderless))
+		emit(spreadListFailing, boolToFloat(s.ListFailing))
+		emit(spreadFailures, float64(s.Failures))
+	}
+}
