@@ -59,7 +59,7 @@
 // The first page reads only the strict locks that have waiters or a value. It reads the whole fast tier if that has
 // waiters or at most 10,000 locks. The page waits two seconds for this scan, which then continues in the background.
 // All readers share its result for twenty times its duration, but at least a second and at most a minute. The scan
-// runs twice if a process has joined a spread since the last one.
+// runs twice if it finds a new spread.
 //
 // From New until the node is closed, the handler records the history of the last hour: it polls Node.Status every 5 s,
 // and reads Node.Watch while there are at most 100,000 locks and 2,000 changes a second. The history needs about 10 MB.

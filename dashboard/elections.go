@@ -78,6 +78,9 @@ func (f *electionFilter) hidesKey(info *quorumlock.LockInfo) bool {
 // mayHaveMissedSpread reports whether the name could be a key of a spread whose shared lock the filter has not seen. That
 // lock may be on an earlier page. It may also be still to come, since a key such as "#general" sorts ahead of it.
 func (f *electionFilter) mayHaveMissedSpread(name string) bool {
+	if strings.HasPrefix(name, quorumlock.FastPrefix) { // a spread is replicated
+		return false
+	}
 	sortsAhead := func(r rune) bool { return r <= rune(spread.LockSuffix[0]) }
 	return f.page.after != "" || strings.ContainsFunc(name, sortsAhead)
 }
@@ -92,7 +95,7 @@ func (h *handler) findSpreads(ctx context.Context, page pageKey) spreadIndex {
 	defer cancel()
 	index := make(spreadIndex)
 	// After an incomplete scan, some keys may get rows of their own. That is better than no page.
-	_ = h.scanBothTiers(ctx, page.prefix, func(info *quorumlock.LockInfo) { index.add(info) })
+	_ = h.scanStrictLocks(ctx, page.prefix, func(info *quorumlock.LockInfo) { index.add(info) })
 	h.lastSpreadScan.Store(&spreadScan{prefix: page.prefix, index: index, finished: time.Now()})
 	return index
 }

@@ -165,11 +165,6 @@ func (h *handler) scanLocks(ctx context.Context, prefix string, visit func(*quor
 		return err
 	}
 	defer release()
-	return h.scanBothTiers(ctx, prefix, visit)
-}
-
-// scanBothTiers is scanLocks for a caller that holds a scan permit.
-func (h *handler) scanBothTiers(ctx context.Context, prefix string, visit func(*quorumlock.LockInfo)) error {
 	switch fast := quorumlock.FastPrefix; {
 	case strings.HasPrefix(prefix, fast):
 		return h.scanFastLocks(ctx, prefix, visit)

@@ -136,9 +136,10 @@ func TestOnlyKeysOfMembersAreHidden(t *testing.T) {
 
 func TestOverviewFollowsNewMembers(t *testing.T) {
 	withReplicas(t, 1, func(t *testing.T, nodes []*quorumlock.Node) {
-		h := New(nodes[0], Options{})
+		h := newHandler(nodes[0], Options{})
 		for i, key := range []string{"a", "b"} {
 			join(t, nodes[0], "t/", established(2), key)
+			require.Len(t, h.describeKnownSpreads(ctxOf(t)), 2*i, "only the first survey must scan twice")
 			overview := overviewOf(t, h)
 			require.Empty(t, overview.Elections)
 			require.Equal(t, i+1, overview.Spreads[0].Spread.Held)

@@ -3,6 +3,7 @@ package dashboard
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -11,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/internal/pkg/cron"
+	"github.com/quorumlock/quorumlock/internal/pkg/spread"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
@@ -47,9 +49,7 @@ func emptySurvey(partial string) surveyResult {
 // survey scans the locks. slots are the partitions of the fast tier.
 func (h *handler) survey(ctx context.Context, slots []api.Slot) (_ surveyResult, cost time.Duration) {
 	s, start := newSurvey(), time.Now()
-	if last := h.lastSpreadScan.Load(); last != nil {
-		s.knownSpreads = last.index
-	}
+	s.knownSpreads = h.describeKnownSpreads(ctx)
 	cost, err := h.scanForSurvey(ctx, slots, s)
 	h.lastSpreadScan.Store(&spreadScan{index: s.foundSpreads, finished: time.Now()})
 	if hasNewMembers := !s.knownSpreads.includes(s.foundSpreads); hasNewMembers && ctx.Err() == nil {
@@ -80,6 +80,24 @@ func (h *handler) survey(ctx context.Context, slots []api.Slot) (_ surveyResult,
 		}
 	}
 	return v, cost
+}
+
+// describeKnownSpreads returns the present members of the spreads that the last scan found. Without that, every survey in a
+// rolling update would scan twice.
+func (h *handler) describeKnownSpreads(ctx context.Context) spreadIndex {
+	index := make(spreadIndex)
+	last := h.lastSpreadScan.Load()
+	if last == nil {
+		return index
+	}
+	for _, prefix := range slices.Compact(slices.Sorted(maps.Values(last.index))) {
+		info, err := h.node.Describe(ctx, prefix+spread.LockSuffix)
+		if err != nil {
+			break // the scan finds the others, or reports the error
+		}
+		index.add(&info)
+	}
+	return index
 }
 
 // scanForSurvey adds the locks of one scan to s. The cost omits the wait for the first fast lock, which lasts seconds if a
@@ -135,7 +153,7 @@ type survey struct {
 	electionCount int
 	spreads       ranking
 	spreadCount   int
-	knownSpreads  spreadIndex // from an earlier scan; it recognizes the keys
+	knownSpreads  spreadIndex // found before this scan; it recognizes the keys
 	foundSpreads  spreadIndex // by this scan
 	longest       ranking
 	waiters       waiterCounts
