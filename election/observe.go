@@ -2,6 +2,7 @@ package election
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"time"
@@ -14,7 +15,7 @@ import (
 )
 
 // A Leader describes the current leader of an election: the holder of its lock, not the Raft leader. The zero Leader
-// means that there is none.
+// means that there is none or, from Observe, that the node cannot know it.
 type Leader struct {
 	Session sessions.ID   // the session that holds the lock
 	Owner   string        // the session's display name; empty if the session had ended
@@ -82,6 +83,12 @@ func Candidates(ctx context.Context, node *quorumlock.Node, name string) ([]Cand
 // leader, or a new value from the same leader. Between two leaders it always yields the zero Leader. A leader whose
 // restarted process resumed the lock (see package remote) has a new token, and so counts as a new leader.
 //
+// A node that has lost contact with a quorum cannot know the leader. Observe then yields the zero Leader and goes on.
+// Once contact is back, it yields the current leader, which may be the same as before. With the default timeouts, the
+// zero Leader comes within 6 s on a replica. A client or an instance may notice only when its lease ends, so it takes
+// at most its session TTL plus 4 s. A Raft election or a reconnection that takes less than 2 s does not cause it. A
+// leader that Observe names may thus have been replaced already: only a [Term] shows that this process leads.
+//
 // If the reader falls far behind, or its replica receives a snapshot, the sequence skips the intermediate changes and
 // continues with the current leader. The sequence ends, with an error as its last pair, when ctx ends or the node
 // closes. Errors are those of quorumlock.Node.Watch, and ErrInvalid.
@@ -91,15 +98,9 @@ func Observe(ctx context.Context, node *quorumlock.Node, name string) iter.Seq2[
 			yield(Leader{}, err)
 			return
 		}
-		o := observer{name: name}
-		for e, err := range node.Watch(protocol.PreferOneLock(ctx), name) {
-			if err != nil {
-				yield(Leader{}, err)
-				return
-			}
-			if o.handleEvent(e); !o.maybeYield(yield) {
-				return
-			}
+		o := observer{node: node, name: name, yield: yield}
+		if err := o.run(ctx); err != nil {
+			yield(Leader{}, err)
 		}
 	}
 }
@@ -107,11 +108,68 @@ func Observe(ctx context.Context, node *quorumlock.Node, name string) iter.Seq2[
 // An observer derives the leader of one election from Watch events. A replica of an earlier release matches the name
 // as a prefix, so the observer skips the events of other locks.
 type observer struct {
+	node        *quorumlock.Node
 	name        string
+	yield       func(Leader, error) bool
 	current     Leader
 	requestSeq  uint64  // identifies the leader's hold within its session; the token cannot, since it may change
 	synced      bool    // whether the watch has delivered its initial snapshot
 	lastYielded *Leader // the last value yielded, or nil
+}
+
+// errContactLost ends a watch whose node has lost contact with a quorum.
+var errContactLost = errors.New("election: lost contact with a quorum")
+
+// run yields the leaders. It returns nil once the reader has stopped, or else the error that ends the sequence.
+func (o *observer) run(ctx context.Context) error {
+	err := o.watch(ctx)
+	for err == errContactLost {
+		if !o.forgetLeader() {
+			return nil
+		}
+		// A new watch starts with a linearizable read. The old one would first replay the leaders of the outage.
+		if err = impl(o.node).SessionManager().AwaitContact(ctx); err == nil {
+			err = o.watch(ctx)
+		}
+	}
+	if hasStarted := o.lastYielded != nil; hasStarted && err != nil && errors.Is(err, ctx.Err()) {
+		return ctx.Err() // as in Watch, only a sequence that never started blames the quorum
+	}
+	return err
+}
+
+// watch yields the leaders that one watch shows. It returns nil once the reader has stopped.
+func (o *observer) watch(ctx context.Context) error {
+	watchCtx, cancel := context.WithCancel(protocol.PreferOneLock(ctx))
+	defer cancel()
+	if !protocol.StaleAllowed(ctx) {
+		stop := impl(o.node).SessionManager().OnContactLost(cancel)
+		defer stop()
+	}
+	for e, err := range o.node.Watch(watchCtx, o.name) {
+		if watchCtx.Err() != nil && ctx.Err() == nil {
+			return errContactLost
+		}
+		if err != nil {
+			return err
+		}
+		o.handleEvent(e)
+		if !o.maybeYield() {
+			break
+		}
+	}
+	return nil
+}
+
+// forgetLeader prepares for a new watch, and yields the zero Leader if the reader knows of a leader. It returns false
+// once the reader has stopped.
+func (o *observer) forgetLeader() bool {
+	o.current, o.synced = Leader{}, false
+	if o.lastYielded == nil || o.lastYielded.None() {
+		return true
+	}
+	o.lastYielded = new(Leader)
+	return o.yield(Leader{}, nil)
 }
 
 // handleEvent updates the current leader from a watch event.
@@ -155,14 +213,14 @@ func (o *observer) applyChange(e quorumlock.Event) {
 }
 
 // maybeYield yields the leader if it has changed. It returns false once the reader has stopped.
-func (o *observer) maybeYield(yield func(Leader, error) bool) bool {
+func (o *observer) maybeYield() bool {
 	if !o.synced || o.lastYielded != nil && *o.lastYielded == o.current {
 		return true
 	}
 	leaderReplaced := o.lastYielded != nil && !o.lastYielded.None() && !o.current.None() && o.lastYielded.Token != o.current.Token
 	o.lastYielded = new(o.current)
-	if leaderReplaced && !yield(Leader{}, nil) {
+	if leaderReplaced && !o.yield(Leader{}, nil) {
 		return false
 	}
-	return yield(o.current, nil)
+	return o.yield(o.current, nil)
 }

@@ -36,7 +36,11 @@ func (c *Client) Observe() health.Observation {
 // logHealth runs until the client stops. Its timer also measures the scheduling delay, which then needs none of its own.
 func (c *Client) logHealth(assess func(health.Observation) health.Report) {
 	m := c.Manager
-	poll := func() health.Report { return assess(c.Observe()) }
+	poll := func() health.Report {
+		o := c.Observe()
+		m.ReportSilence(o.Silence)
+		return assess(o)
+	}
 	warn := func(r health.Report) { health.WarnNoQuorum(m.Log, r) }
 	sleep := func(d time.Duration) bool {
 		timers := 3

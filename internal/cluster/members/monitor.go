@@ -96,6 +96,7 @@ func (m *Monitor) poll() health.Report {
 		m.Newcomers.SelfSignal.Notify()
 	}
 	o := m.observeWithQuorum()
+	m.local.Manager.ReportSilence(o.Silence)
 	r := health.Assess(o)
 	if r.CanLock() && m.deployment != raft.WithDiscover { // there, the leader adds the replicas
 		m.logWaitingReplicas(&o.Replica.Observation)
