@@ -2,13 +2,16 @@
 package recipes
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
 	"errors"
+	"io"
+	"net"
 	"net/http"
 	"net/http/httputil"
-	"net/url"
 	"os/exec"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -40,24 +43,91 @@ func oneAtATime(node *quorumlock.Node, resource func(*http.Request) string, next
 	})
 }
 
-func toLeader(node *quorumlock.Node, self string, next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		patience, stop := context.WithTimeout(r.Context(), 5*time.Second) // without a quorum, LeaderOf waits
-		defer stop()
-		leader, err := election.LeaderOf(patience, node, "exporter")
-		if err != nil {
-			http.Error(w, "no leader at the moment", http.StatusServiceUnavailable)
+func byTenant(node *quorumlock.Node, next http.Handler) *router {
+	return &router{node: node, next: next, name: func(r *http.Request) string { return "tenant/" + r.PathValue("tenant") }}
+}
+
+func leadTenants(ctx context.Context, rt *router, self string, tenants func(context.Context) ([]string, error)) error {
+	return election.Spread(ctx, rt.node, "tenant/", tenants, func(ctx context.Context, _ string, term *election.Term) error {
+		rt.add(term)
+		<-ctx.Done()
+		return nil
+	}, election.Value(self))
+}
+
+type router struct {
+	node  *quorumlock.Node
+	name  func(*http.Request) string // the election whose leader must handle the request
+	next  http.Handler
+	terms sync.Map // the terms of this process, by name
+}
+
+// add lets this process handle the requests of an election until the term ends.
+func (rt *router) add(term *election.Term) {
+	rt.terms.Store(term.Name(), term)
+	go func() {
+		<-term.Done()
+		rt.terms.CompareAndDelete(term.Name(), term)
+	}()
+}
+
+func (rt *router) handle(w http.ResponseWriter, r *http.Request, term *election.Term) {
+	ctx, cancel := term.Context(r.Context()) // canceled when the term ends
+	defer cancel()
+	r.Header.Del("To-Leader")
+	rt.next.ServeHTTP(w, r.WithContext(httpfence.NewContext(ctx, term.Name(), term.Token())))
+}
+
+func (rt *router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20)) // each attempt needs the body
+	if err != nil {
+		http.Error(w, "the body is incomplete or too large", http.StatusBadRequest)
+		return
+	}
+	patience, stop := context.WithTimeout(r.Context(), 15*time.Second)
+	defer stop()
+	for name := rt.name(r); patience.Err() == nil; time.Sleep(100 * time.Millisecond) {
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		if term, ok := rt.terms.Load(name); ok && term.(*election.Term).Err() == nil {
+			rt.handle(w, r, term.(*election.Term))
 			return
 		}
-		if leader.Value == self {
-			next.ServeHTTP(w, r)
+		if r.Header.Get("To-Leader") != "" { // a second hop could be a loop, so the sender tries again
+			w.Header().Set("Not-Leader", "true")
+			break
+		}
+		leader, err := election.LeaderOf(patience, rt.node, name)
+		if err == nil && forward(w, r, leader.Value) {
 			return
 		}
-		proxy := httputil.ReverseProxy{Rewrite: func(p *httputil.ProxyRequest) {
-			p.SetURL(&url.URL{Scheme: "http", Host: leader.Value})
-		}}
-		proxy.ServeHTTP(w, r)
-	})
+	}
+	http.Error(w, "no leader at the moment", http.StatusServiceUnavailable)
+}
+
+// If a reused connection broke, nobody could tell whether the leader had got the request.
+var transport = &http.Transport{DisableKeepAlives: true, DialContext: (&net.Dialer{Timeout: 2 * time.Second}).DialContext}
+
+// forward returns false, and writes no response, if the request has certainly not been handled.
+func forward(w http.ResponseWriter, r *http.Request, address string) (answered bool) {
+	answered = true
+	proxy := httputil.ReverseProxy{Transport: transport, Rewrite: func(p *httputil.ProxyRequest) {
+		p.Out.URL.Scheme, p.Out.URL.Host = "http", address
+		p.Out.Header.Set("To-Leader", "true")
+	}, ModifyResponse: func(resp *http.Response) error {
+		if resp.Header.Get("Not-Leader") != "" {
+			return election.ErrNoLeader
+		}
+		return nil
+	}, ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
+		netErr, ok := errors.AsType[*net.OpError](err)
+		if errors.Is(err, election.ErrNoLeader) || ok && netErr.Op == "dial" {
+			answered = false
+			return
+		}
+		http.Error(w, "the leader may have handled the request", http.StatusBadGateway)
+	}}
+	proxy.ServeHTTP(w, r)
+	return answered
 }
 
 type invoiceArgs struct {

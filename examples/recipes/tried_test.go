@@ -19,7 +19,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/fencing/httpfence"
 	"github.com/quorumlock/quorumlock/fencing/sqlfence"
@@ -37,7 +36,7 @@ func TestThePageShowsWhatIsTried(t *testing.T) {
 	source, err := os.ReadFile("recipes_test.go")
 	require.NoError(t, err)
 	recipes := regexp.MustCompile("(?s)```go\n(.*?\n)```").FindAllStringSubmatch(string(page), -1)
-	require.Len(t, recipes, 9)
+	require.Len(t, recipes, 12)
 	for _, r := range recipes {
 		require.Contains(t, string(source), "\n"+r[1])
 		require.LessOrEqual(t, strings.Count(r[1], "\n"), longest, r[1])
@@ -51,7 +50,7 @@ func TestRecipes(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	t.Cleanup(cancel)
 	for name, try := range map[string]func(context.Context, *testing.T, *locktest.Cluster){
-		"http": tryHTTP, "leader": tryLeader, "river": tryRiver, "pgx": tryPgx, "cache": tryCache, "ten": tryTen,
+		"http": tryHTTP, "river": tryRiver, "pgx": tryPgx, "cache": tryCache, "ten": tryTen,
 		"skipped": trySkipped, "snowflake": trySnowflake, "command": tryCommand, "fencing": tryFencing,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -90,19 +89,6 @@ func tryHTTP(ctx context.Context, t *testing.T, c *locktest.Cluster) {
 	gone, leave := context.WithCancel(ctx)
 	leave()
 	require.Equal(t, 499, get(gone, oneAtATime(c.Node(1), func(*http.Request) string { return "x" }, nil)))
-}
-
-func tryLeader(ctx context.Context, t *testing.T, c *locktest.Cluster) {
-	teapot := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusTeapot) })
-	require.Equal(t, http.StatusServiceUnavailable, get(ctx, toLeader(c.Node(2), "self", teapot)))
-	leader := httptest.NewServer(teapot)
-	defer leader.Close()
-	self := leader.Listener.Addr().String()
-	term, err := election.Campaign(ctx, c.Node(1), "exporter", election.Value(self))
-	require.NoError(t, err)
-	require.Equal(t, http.StatusTeapot, get(ctx, toLeader(c.Node(1), self, teapot)))
-	require.Equal(t, http.StatusTeapot, get(ctx, toLeader(c.Node(2), "another", http.NotFoundHandler())))
-	require.NoError(t, term.Resign(ctx))
 }
 
 func tryRiver(ctx context.Context, t *testing.T, c *locktest.Cluster) {
