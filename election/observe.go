@@ -9,8 +9,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
-	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -98,7 +98,7 @@ func Observe(ctx context.Context, node *quorumlock.Node, name string) iter.Seq2[
 			yield(Leader{}, err)
 			return
 		}
-		o := observer{node: node, name: name, yield: yield}
+		o := observer{node: impl(node), name: name, yield: yield}
 		if err := o.run(ctx); err != nil {
 			yield(Leader{}, err)
 		}
@@ -108,7 +108,7 @@ func Observe(ctx context.Context, node *quorumlock.Node, name string) iter.Seq2[
 // An observer derives the leader of one election from Watch events. A replica of an earlier release matches the name
 // as a prefix, so the observer skips the events of other locks.
 type observer struct {
-	node        *quorumlock.Node
+	node        *node.Node
 	name        string
 	yield       func(Leader, error) bool
 	current     Leader
@@ -117,22 +117,20 @@ type observer struct {
 	lastYielded *Leader // the last value yielded, or nil
 }
 
-// errContactLost ends a watch whose node has lost contact with a quorum.
-var errContactLost = errors.New("election: lost contact with a quorum")
-
 // run yields the leaders. It returns nil once the reader has stopped, or else the error that ends the sequence.
 func (o *observer) run(ctx context.Context) error {
 	err := o.watch(ctx)
-	for err == errContactLost {
+	for err == node.ErrContactLost {
 		if !o.forgetLeader() {
 			return nil
 		}
 		// A new watch starts with a linearizable read. The old one would first replay the leaders of the outage.
-		if err = impl(o.node).SessionManager().AwaitContact(ctx); err == nil {
+		if err = o.node.SessionManager().AwaitContact(ctx); err == nil {
 			err = o.watch(ctx)
 		}
 	}
-	if hasStarted := o.lastYielded != nil; hasStarted && err != nil && errors.Is(err, ctx.Err()) {
+	hasStarted := o.lastYielded != nil
+	if hasStarted && err != nil && errors.Is(err, ctx.Err()) {
 		return ctx.Err() // as in Watch, only a sequence that never started blames the quorum
 	}
 	return err
@@ -140,16 +138,7 @@ func (o *observer) run(ctx context.Context) error {
 
 // watch yields the leaders that one watch shows. It returns nil once the reader has stopped.
 func (o *observer) watch(ctx context.Context) error {
-	watchCtx, cancel := context.WithCancel(protocol.PreferOneLock(ctx))
-	defer cancel()
-	if !protocol.StaleAllowed(ctx) {
-		stop := impl(o.node).SessionManager().OnContactLost(cancel)
-		defer stop()
-	}
-	for e, err := range o.node.Watch(watchCtx, o.name) {
-		if watchCtx.Err() != nil && ctx.Err() == nil {
-			return errContactLost
-		}
+	for e, err := range o.node.WatchLock(ctx, o.name) {
 		if err != nil {
 			return err
 		}
