@@ -2,6 +2,7 @@ package guidetest
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/locktest"
 )
@@ -90,5 +92,69 @@ func TestImportAfterALostMajority(t *testing.T) {
 		next, err := c.Node(id).Acquire(ctx, "import") // waits for the new cluster's grace period
 		require.NoError(t, err)
 		require.Greater(t, next.Token(), hold.Token())
+	})
+}
+
+func TestExporterFailsOver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := locktest.New(t, locktest.Config{Instances: 3}), t.Context()
+		leaders := make(chan uint64, 10)
+		for _, id := range c.Replicas() {
+			go election.Run(ctx, c.Node(id), "exporter", func(ctx context.Context, _ *election.Term) error {
+				leaders <- id
+				<-ctx.Done() // call your own function here
+				return nil
+			})
+		}
+
+		first := <-leaders
+		require.NoError(t, c.Crash(first))
+		require.NotEqual(t, first, <-leaders) // waits for the lease to expire
+	})
+}
+
+func TestReportRunsOnceAtMidnight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		midnight := time.Date(2000, time.January, 2, 0, 0, 0, 0, time.UTC)
+		time.Sleep(time.Until(midnight) - 10*time.Second) // takes no real time, since no cluster runs yet
+
+		c, ctx := locktest.New(t, locktest.Config{Instances: 3}), t.Context()
+		runs := make(chan time.Time, 10)
+		report := func(_ context.Context, planned time.Time, _ fencing.Token) error {
+			runs <- planned // call your own job here
+			return nil
+		}
+		for _, id := range c.Replicas() {
+			go election.Cron(ctx, c.Node(id), "report", election.Every(24*time.Hour), report)
+		}
+
+		time.Sleep(20 * time.Second)
+		require.Len(t, runs, 1)
+		require.Equal(t, midnight, <-runs)
+	})
+}
+
+func TestTenantsMoveOffADeadMachine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := locktest.New(t, locktest.Config{Instances: 3}), t.Context()
+		tenants := func(context.Context) ([]string, error) {
+			return []string{"a", "b", "c", "d", "e", "f"}, nil
+		}
+		var running [4]atomic.Int32 // the number of tenants, by instance
+		for _, id := range c.Replicas() {
+			go election.Spread(ctx, c.Node(id), "tenants/", tenants, func(ctx context.Context, _ string, _ *election.Term) error {
+				running[id].Add(1)
+				defer running[id].Add(-1)
+				<-ctx.Done() // call your own function here
+				return nil
+			})
+		}
+		eachRuns := func(want int32) func() bool {
+			return func() bool { return running[1].Load() == want && running[2].Load() == want }
+		}
+
+		require.Eventually(t, eachRuns(2), time.Minute, time.Second)
+		require.NoError(t, c.Crash(3))
+		require.Eventually(t, eachRuns(3), time.Minute, time.Second)
 	})
 }
