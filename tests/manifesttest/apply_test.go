@@ -23,6 +23,7 @@ var manifestChanges = []struct {
 	pods int
 	play func(*deployment)
 }{
+	{"a spread is updated", 5, (*deployment).updateSpread},
 	{"the manifest is applied over the last release", 2, (*deployment).applyOverLastRelease},
 	{"the manifest is applied over the release without a cluster name", 3, (*deployment).applyOverUnnamedRelease},
 	{"a secret is turned on, rotated and turned off", 2, (*deployment).changeSecret},

@@ -25,11 +25,11 @@ const (
 	cacheTime = 30 * time.Second
 )
 
-// images.sh and boot.sh provide these. The first two also have the tag 2, for updates.
+// images.sh and boot.sh provide these. Each also has the tag 2, for updates.
 const (
 	appImage       = "registry.example/app:1"
 	leaseImage     = "registry.example/lease:1"     // the singleton under client-go's leader election
-	migratingImage = "registry.example/migrating:1" // takes a lock before it opens its HTTP port
+	migratingImage = "registry.example/migrating:1" // takes a lock before it opens its HTTP port, and has a spread
 	releasedImage  = "registry.example/released:1"  // the example of lastRelease
 	unnamedImage   = "registry.example/unnamed:1"   // the example of unnamedRelease
 )
@@ -116,7 +116,20 @@ func (d *deployment) history() history {
 // settle waits until only the wanted pods exist, all are ready and agree on the voters, and both jobs run.
 func (d *deployment) settle() {
 	d.Helper()
-	var pods map[string]core.Pod
+	pods := d.awaitPods()
+	if d.replicas == 0 {
+		d.await("the singleton has stopped", func() bool { _, running := d.history().running(); return !running })
+		return
+	}
+	if d.usesLibrary() {
+		d.await("all pods show the same voters, as many as they should have", func() bool { return agreeOnVoters(pods) })
+	}
+	d.awaitJobs()
+}
+
+// awaitPods waits until only the wanted pods exist and all are ready, and returns them.
+func (d *deployment) awaitPods() (pods map[string]core.Pod) {
+	d.Helper()
 	d.await(fmt.Sprintf("there are just %d pods, ready and with %s", d.replicas, d.image), func() bool {
 		var ready int
 		pods, ready = d.pods()
@@ -128,14 +141,7 @@ func (d *deployment) settle() {
 		}
 		return len(pods) == d.replicas && ready == d.replicas
 	})
-	if d.replicas == 0 {
-		d.await("the singleton has stopped", func() bool { _, running := d.history().running(); return !running })
-		return
-	}
-	if d.usesLibrary() {
-		d.await("all pods show the same voters, as many as they should have", func() bool { return agreeOnVoters(pods) })
-	}
-	d.awaitJobs()
+	return pods
 }
 
 func (d *deployment) awaitJobs() {

@@ -14,13 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A term is the time for which the example's singleton ran in one process. All pods share the kernel's clock.
-type term struct {
-	process    string
-	token      uint64
-	start, end time.Time // end is zero while it runs
-}
-
 // A run is one run of the example's scheduled job.
 type run struct {
 	process     string
@@ -29,15 +22,16 @@ type run struct {
 
 // A history is what all processes have logged, in the order of time.
 type history struct {
-	terms  []term
-	runs   []run
-	starts map[string]time.Time // of each process
+	terms                    // of the singleton
+	tenants map[string]terms // of each key of the spread
+	runs    []run
+	starts  map[string]time.Time // of each process
 }
 
 // readHistory reads one PROCESS.log for each process, in the format of the container runtime. A process that was killed
 // could not log the end of its term, so killed says when it had ended.
 func readHistory(logs fs.FS, killed map[string]time.Time) (history, error) {
-	h := history{starts: make(map[string]time.Time)}
+	h := history{tenants: make(map[string]terms), starts: make(map[string]time.Time)}
 	files, err := fs.Glob(logs, "*.log")
 	if err != nil {
 		return h, err
@@ -54,17 +48,18 @@ func readHistory(logs fs.FS, killed map[string]time.Time) (history, error) {
 			}
 		}
 	}
-	for i, t := range h.terms {
-		if t.end.IsZero() {
-			h.terms[i].end = killed[t.process]
-		}
+	h.terms.complete(killed)
+	for _, tenant := range h.tenants {
+		tenant.complete(killed)
 	}
-	slices.SortFunc(h.terms, func(a, b term) int { return a.start.Compare(b.start) })
 	slices.SortFunc(h.runs, func(a, b run) int { return a.at.Compare(b.at) })
 	return h, nil
 }
 
-// add records a line of the form "TIME STREAM FLAG TEXT", if it is about the start, the singleton or the job. It returns an error if the line
+// messages are the beginnings of the log messages that a history records.
+var messages = []string{"the application starts", "the exporter ", "the tenant ", "the report runs"}
+
+// add records a line of the form "TIME STREAM FLAG TEXT", if it has one of the messages. It returns an error if the line
 // shows that the process failed, which no scenario excuses.
 func (h *history) add(process, line string) error {
 	fields := strings.SplitN(line, " ", 4)
@@ -74,12 +69,12 @@ func (h *history) add(process, line string) error {
 	if strings.HasPrefix(fields[3], "panic: ") || strings.HasPrefix(fields[3], "fatal error: ") || strings.Contains(line, `"msg":"the application failed"`) {
 		return errors.New("the process failed")
 	}
-	if !strings.Contains(line, `"msg":"the exporter `) && !strings.Contains(line, `"msg":"the report runs"`) && !strings.Contains(line, `"msg":"the application starts"`) {
+	if !slices.ContainsFunc(messages, func(m string) bool { return strings.Contains(line, `"msg":"`+m) }) {
 		return nil
 	}
 	var entry struct {
 		Time, Planned time.Time
-		Msg           string
+		Msg, Tenant   string
 		Token         uint64
 	}
 	if err := json.Unmarshal([]byte(fields[3]), &entry); err != nil {
@@ -91,11 +86,11 @@ func (h *history) add(process, line string) error {
 	case "the exporter starts":
 		h.terms = append(h.terms, term{process: process, token: entry.Token, start: entry.Time})
 	case "the exporter stops":
-		last := len(h.terms) - 1
-		if last < 0 || h.terms[last].process != process || h.terms[last].token != entry.Token {
-			return errors.New("a term ends that has not begun")
-		}
-		h.terms[last].end = entry.Time
+		return h.terms.stop(process, entry.Token, entry.Time)
+	case "the tenant starts":
+		h.tenants[entry.Tenant] = append(h.tenants[entry.Tenant], term{process: process, token: entry.Token, start: entry.Time})
+	case "the tenant stops":
+		return h.tenants[entry.Tenant].stop(process, entry.Token, entry.Time)
 	case "the report runs":
 		h.runs = append(h.runs, run{process: process, planned: entry.Planned.UTC(), at: entry.Time})
 	}
@@ -104,15 +99,9 @@ func (h *history) add(process, line string) error {
 
 // audit returns the violations: terms that overlap, tokens that do not grow, and planned runs that repeat.
 func (h history) audit() error {
-	var violations []error
-	for i := 1; i < len(h.terms); i++ {
-		earlier, later := h.terms[i-1], h.terms[i]
-		if earlier.end.IsZero() || earlier.end.After(later.start) {
-			violations = append(violations, fmt.Errorf("the singleton ran twice: it started in %s at %v, and had not stopped in %s", later.process, later.start, earlier.process))
-		}
-		if later.token <= earlier.token {
-			violations = append(violations, fmt.Errorf("the token did not grow: %d in %s, then %d in %s", earlier.token, earlier.process, later.token, later.process))
-		}
+	violations := h.terms.violations("the singleton")
+	for name, tenant := range h.tenants {
+		violations = append(violations, tenant.violations(name)...)
 	}
 	ranIn := make(map[time.Time]string)
 	for _, r := range h.runs {
@@ -122,25 +111,6 @@ func (h history) audit() error {
 		ranIn[r.planned] = r.process
 	}
 	return errors.Join(violations...)
-}
-
-// running returns the latest term, if it has not ended.
-func (h history) running() (term, bool) {
-	if len(h.terms) == 0 {
-		return term{}, false
-	}
-	last := h.terms[len(h.terms)-1]
-	return last, last.end.IsZero()
-}
-
-// pauses returns, for each term that began after a time, for how long no singleton had run before it.
-func (h history) pauses(after time.Time) (pauses []time.Duration) {
-	for i := 1; i < len(h.terms); i++ {
-		if h.terms[i].start.After(after) {
-			pauses = append(pauses, h.terms[i].start.Sub(h.terms[i-1].end).Round(time.Millisecond))
-		}
-	}
-	return pauses
 }
 
 // skipped returns the runs that were planned after a time and did not happen, although a later one did.
@@ -175,6 +145,9 @@ func TestAuditFindsViolations(t *testing.T) {
 	stops := func(second, token int) string {
 		return line(second, fmt.Sprintf(`"msg":"the exporter stops","token":%d`, token))
 	}
+	tenant := func(name, event string, second, token int) string {
+		return line(second, fmt.Sprintf(`"msg":"the tenant %s","tenant":%q,"token":%d`, event, name, token))
+	}
 	runs := func(second, planned int) string {
 		return line(second, fmt.Sprintf(`"msg":"the report runs","planned":%q`, at(planned).Format(time.RFC3339)))
 	}
@@ -193,6 +166,10 @@ func TestAuditFindsViolations(t *testing.T) {
 		"an equal token":       {a: starts(1, 7) + stops(2, 7), b: starts(3, 7), want: "the token did not grow"},
 		"a lower token":        {a: starts(1, 7) + stops(2, 7), b: starts(3, 6), want: "the token did not grow"},
 		"a repeated run":       {a: runs(2, 2) + runs(3, 3), b: runs(9, 2), want: "a run repeated"},
+
+		"two tenants at once":    {a: starts(1, 7) + tenant("x", "starts", 1, 9) + stops(3, 7), b: tenant("y", "starts", 2, 5) + starts(5, 8), pause: 2 * time.Second},
+		"a tenant's overlap":     {a: tenant("x", "starts", 1, 7) + tenant("x", "stops", 5, 7), b: tenant("x", "starts", 4, 8), want: "x ran twice"},
+		"a tenant's lower token": {a: tenant("x", "starts", 1, 7) + tenant("x", "stops", 2, 7), b: tenant("x", "starts", 3, 6), want: "the token did not grow"},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
