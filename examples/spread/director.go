@@ -149,7 +149,7 @@ func (d *director) hear(r report) error {
 	case r.Msg == msgStarts:
 		if before := d.history[r.Tenant]; len(before) > 0 {
 			last := before[len(before)-1]
-			d.tell("%-5s moves from worker %d to worker %d, and its token from %d to %d", r.Tenant, last.worker, r.worker, last.token, r.Token)
+			d.tell("%-5s moves from worker %d to worker %d", r.Tenant, last.worker, r.worker)
 		}
 		d.history.start(r)
 	case r.Msg == msgStops:
