@@ -29,6 +29,7 @@ func (d *deployment) updateSpread() {
 	d.kubectl("set", "image", "deployment/app", "app="+d.image)
 	d.awaitPods()
 	d.Logf("the update took %.0f s, and left the pods with %v tenants", time.Since(began).Seconds(), d.shares())
+	d.Logf("its longest step took %.0f s; after 30 s, a spread rightly moves tenants for balance", d.longestStep(began).Seconds())
 	<-time.After(balanceTime) // no event tells that no tenant will move again
 
 	d.awaitPods()
@@ -43,6 +44,23 @@ func (d *deployment) updateSpread() {
 	require.NotEmpty(d, pauses)
 	slices.Sort(pauses)
 	d.Logf("%d moves of %d tenants: the median pause was %v, and the longest %v", len(pauses), tenantCount, pauses[len(pauses)/2], slices.Max(pauses))
+}
+
+// longestStep returns the longest time between two moves from the pods that ran before an update. It tells a starved
+// Kubernetes from a wrong spread.
+func (d *deployment) longestStep(began time.Time) (longest time.Duration) {
+	var moves []time.Time
+	for _, tenant := range d.history().tenants {
+		first := slices.IndexFunc(tenant, func(t term) bool { return t.start.After(began) })
+		if first >= 0 {
+			moves = append(moves, tenant[first].start)
+		}
+	}
+	slices.SortFunc(moves, time.Time.Compare)
+	for i := 1; i < len(moves); i++ {
+		longest = max(longest, moves[i].Sub(moves[i-1]))
+	}
+	return longest
 }
 
 // shares returns how many tenants run in each pod, in ascending order.
