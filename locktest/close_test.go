@@ -3,6 +3,7 @@ package locktest_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -51,6 +52,7 @@ func TestCloseLeavesNoGoroutine(t *testing.T) {
 				acquire(t, c.Node(1), "held")
 				acquire(t, client.Node, "fast/held")
 				go func() { _, _ = c.Node(3).Acquire(context.Background(), "held") }()
+				synctest.Wait() // the call is under way when the fault begins
 
 				fault(t, c, client)
 				time.Sleep(locktest.DefaultElectionTimeout)
