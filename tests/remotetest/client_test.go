@@ -86,7 +86,7 @@ func TestOnAClient(t *testing.T) {
 	t.Parallel()
 	s := newService(t)
 	for name, test := range map[string]func(*testing.T, *service){
-		"election": testElection, "gocron": testGocron, "robfigcron": testRobfigcron, "asynq": testAsynq,
+		"election": testElection, "spread": testSpread, "gocron": testGocron, "robfigcron": testRobfigcron, "asynq": testAsynq,
 		"metrics": testMetrics, "tracing": testTracing, "quorumlock run": testRun,
 	} {
 		t.Run(name, func(t *testing.T) {
