@@ -64,6 +64,7 @@ var jobs = []job{
 	{processesJob, (*bench).processes, false, "cost of an idle replica and of a lock; failover after the leader or a holder is killed"},
 	{slotsJob, (*bench).slots, false, "idle cost and memory of the fast tier; the pause when a slot's owner shuts down"},
 	{instancesJob, (*bench).instances, false, "callers in five processes with Discover, with Peers, and with one Redis; the cost of an idle instance"},
+	{spreadJob, (*bench).spreadKeys, false, "election.Spread beside one Run for each key, on 3 and 30 pods: log entries, idle cost, memory and pauses; runs only if -job names it"},
 	{thinJob, (*bench).thin, false, "one caller in Python and one in Node, beside redis-py; needs node, redis-server and python3-redis"},
 	{returnJob, (*bench).returns, false, "the pause in grants when a replica returns far behind"},
 	{healingJob, (*bench).healing, false, "time until replicas that lost their disks vote again"},

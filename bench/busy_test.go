@@ -49,6 +49,7 @@ func TestLongHoldRunsOnlyIfNamed(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, all, busyJob)
 	require.NotContains(t, all, longHoldJob)
+	require.NotContains(t, all, spreadJob)
 	named, err := chosenJobs(longHoldJob)
 	require.NoError(t, err)
 	require.Equal(t, []string{longHoldJob}, named)

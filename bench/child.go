@@ -68,6 +68,7 @@ type reply struct {
 	Refused   []time.Duration `json:",omitempty"` // what each refusal with ErrBusy took
 	Intervals []interval      `json:",omitempty"`
 	Seconds   []second        `json:",omitempty"`
+	Terms     []termChange    `json:",omitempty"`
 }
 
 // A child is a process in which one system, or one replica, runs. Each system has

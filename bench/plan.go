@@ -56,6 +56,7 @@ type plan struct {
 	zoneRounds   int       // at lightZoneRate
 	busy         busyPlan
 	healing      healingPlan
+	spread       spreadPlan
 	applies      string
 	watched      string // how many pairs are applied while some watch
 	once         string // how often the benchmarks of snapshots are run
@@ -80,6 +81,7 @@ func fullPlan() plan {
 		burstRate: wantOperations, burstCrowds: 60,
 		busy:    fullBusyPlan(),
 		healing: fullHealingPlan(),
+		spread:  fullSpreadPlan(),
 		applies: "1s", watched: "1000000x", once: "2x", listed: []int{20_000, 200_000, wantLocks},
 		instanceCallers: []int{replicas, fewInstanceCallers, goalCallers}, extraInstanceRounds: 8,
 	}
@@ -100,6 +102,7 @@ func shortPlan() plan {
 		burstRate: 1200, burstCrowds: 2,
 		busy:    shortBusyPlan(),
 		healing: shortHealingPlan(),
+		spread:  shortSpreadPlan(),
 		applies: "200000x", watched: "100000x", once: "1x", listed: []int{2000, 20_000},
 		instanceCallers: []int{fewInstanceCallers, goalCallers},
 	}

@@ -37,6 +37,7 @@ func (rs *rows) figures() (fs []figure) {
 	fs = append(fs, rs.fastFigures()...)
 	fs = append(fs, rs.slotFigures()...)
 	fs = append(fs, rs.instanceFigures()...)
+	fs = append(fs, rs.spreadFigures()...)
 	fs = append(fs, rs.thinFigures()...)
 	fs = append(fs, rs.kindFigures()...)
 	fs = append(fs, rs.groupFigures()...)

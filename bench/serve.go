@@ -99,6 +99,9 @@ var timedOrders = map[string]func(ctx context.Context, s system, o order, r *rep
 	"connect":   connectTurn,
 	"first use": firstUseTurn,
 	"take":      takeTurn,
+
+	"pod report": podReportTurn,
+	"pod stop":   podStopTurn,
 }
 
 // systemOrders are the orders to a whole system, by name.
@@ -118,6 +121,10 @@ var systemOrders = map[string]func(ctx context.Context, s system, o order, value
 	"join":      joinTurn,
 	"role":      roleTurn,
 	"own pairs": ownPairsTurn,
+
+	"pod ready":   podReadyTurn,
+	"pod leading": podLeadingTurn,
+	"pod idle":    podIdleTurn,
 
 	"keep":          keepTurn,
 	"keep fast":     keepFastTurn,

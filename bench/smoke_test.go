@@ -232,7 +232,7 @@ func TestRedisConnectionsSmoke(t *testing.T) {
 func TestScaleSmoke(t *testing.T) {
 	t.Parallel()
 	var parts sync.WaitGroup
-	for name, part := range map[string]func(*testing.T){"load": loadSmoke, "hold": holdSmoke, "instances": instancesSmoke} {
+	for name, part := range map[string]func(*testing.T){"load": loadSmoke, "hold": holdSmoke, "instances": instancesSmoke, "spread": spreadSmoke} {
 		parts.Go(func() { t.Run(name, part) })
 	}
 	parts.Wait()

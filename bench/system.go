@@ -66,6 +66,9 @@ func startSystem(ctx context.Context, o order) (system, error) {
 	if o.System == discoverName || o.System == secretName || o.System == peersName {
 		return startInstance(o)
 	}
+	if o.System == spreadName || o.System == runsName || o.System == noKeysName {
+		return startPod(o)
+	}
 	if o.System == tripsName {
 		return startTrips(ctx, o)
 	}
