@@ -15,6 +15,7 @@ var instanceChecks = []namedCheck{
 	{"cron misses are reported", (*checker).cronMissesAreReported},
 	{"cron limits hold", (*checker).cronLimitsHold},
 	{"cron skips are not called unknown", (*checker).cronUnknownRunsAreUnknown},
+	{"keys are balanced", (*checker).keysAreBalanced},
 	{"promises to survivors", (*checker).promisesToSurvivors},
 	{"graceful changes cost no lock", (*checker).gracefulChangesCostNoLock},
 	{"instances recover", (*checker).instancesRecover},

@@ -37,6 +37,7 @@ var checks = []namedCheck{
 	{"a replica without a quorum says so", (*checker).cutOffReplicaSaysSo},
 	{"no overload", (*checker).noOverload},
 	{"no false outage", (*checker).noFalseOutage},
+	{"keys are balanced", (*checker).keysAreBalanced},
 	{"progress", (*checker).progress},
 	{"strangers do no harm", (*checker).strangersDoNoHarm},
 	{"recovery", (*checker).recovery},

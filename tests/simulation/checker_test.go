@@ -75,6 +75,14 @@ func (s sketch) trials(from, to float64, allRespond bool, err string) {
 	}
 }
 
+// tallies adds a tally every two seconds, in which a replica and a client run the given numbers of keys. It returns the last.
+func (s sketch) tallies(from, to float64, ofReplica, ofClient int) *Tally {
+	for ; from <= to; from += 2 {
+		s.Tallies = append(s.Tallies, Tally{At: at(from), Shares: []Share{{string(kindReplica), ofReplica, true}, {string(kindClient), ofClient, true}}})
+	}
+	return &s.Tallies[len(s.Tallies)-1]
+}
+
 func (s sketch) force(c *Claim, when float64) {
 	s.Forces = append(s.Forces, &Force{Name: c.Name, Owner: c.Owner, Token: c.Token, From: at(when), To: at(when), Confirmed: true})
 }
@@ -561,6 +569,47 @@ var badHistories = []struct {
 		}
 		s.force(b, 5)
 		return func() { b.First = a.ID }
+	}},
+	{"keys are balanced", "two more keys", func(s sketch) func() {
+		last := s.tallies(2, 62, 5, 3)
+		return func() { last.Shares[0].Keys = 4 }
+	}},
+	{"keys are balanced", "a key does not run", func(s sketch) func() {
+		last := s.tallies(2, 62, 3, 3)
+		last.Missing = []string{"a"}
+		return func() { last.Missing = nil }
+	}},
+	{"keys are balanced", "a removed key runs", func(s sketch) func() {
+		last := s.tallies(2, 100, 3, 3)
+		last.Unlisted, last.ListedAt = []string{"a"}, at(75)
+		return func() { last.ListedAt = at(76) }
+	}},
+	{"keys are balanced", "a minute after a fault", func(s sketch) func() {
+		s.fault(cut, 1, 20)
+		s.tallies(2, 80, 6, 0)
+		return func() { s.Faults[0].To = at(21) }
+	}},
+	{"keys are balanced", "a minute after a pod has joined", func(s sketch) func() {
+		s.tallies(2, 80, 6, 0)
+		s.Tallies[8].Shares = s.Tallies[8].Shares[:1]
+		return func() { s.Tallies[9].Shares = s.Tallies[9].Shares[:1] }
+	}},
+	{"keys are balanced", "a minute after a pod was not ready", func(s sketch) func() {
+		s.tallies(2, 80, 6, 0)
+		s.Tallies[9].Shares[1].IsReady = false
+		return func() { s.Tallies[10].Shares[1].IsReady = false }
+	}},
+	{"keys are balanced", "a minute after a lock was refused", func(s sketch) func() {
+		s.trials(18, 19, true, "no quorum")
+		s.tallies(2, 80, 6, 0)
+		return func() { s.Trials[0].To = at(21) }
+	}},
+	{"keys are balanced", "an ill pod excuses only its own share", func(s sketch) func() {
+		s.fault(lastingFreeze, 1, 200)
+		s.Faults[0].Note = string(kindClient)
+		last := s.tallies(2, 62, 6, 0)
+		last.Shares[1].IsReady, last.Missing = false, []string{"a"}
+		return func() { last.Missing = nil }
 	}},
 	{"progress", "a probe is refused", func(s sketch) func() {
 		a := s.hold(kindClient, "a", 1, 1, 2)

@@ -10,10 +10,19 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
-// coverage counts the cases that the checks of refusals and losses have judged. Calls count only in a healthy cluster.
+// coverage counts the cases that the checks of refusals, losses and the spread have judged. Calls count only in a healthy cluster.
 type coverage map[string]int
 
 const idleThroughFault = "idle hold through a fault"
+
+// The cases of the spread. Those of the balance count each calm once.
+const (
+	keyMoved          = "spread: a key is handed to another member"
+	keyLost           = "spread: a key is lost"
+	balanceReached    = "spread: the balance is reached after a fault"
+	balanceAfterFault = "spread: the balance is due after a fault"
+	balanceOfNewList  = "spread: the balance is due for a changed list"
+)
 
 func callCase(k kind, isFast bool, method string) string {
 	if isFast {
@@ -52,6 +61,44 @@ func (n coverage) add(h *History) {
 	for _, f := range h.Faults {
 		if f.Note == string(earlyBreak) {
 			n[f.Note]++
+		}
+	}
+	n.addTerms(k)
+	n.addBalances(k)
+}
+
+func (n coverage) addTerms(k *checker) {
+	latest := make(map[string]*Claim)
+	for _, c := range k.Claims {
+		if !c.isOfSpread() {
+			continue
+		}
+		if former := latest[c.Name]; former != nil && former.Outcome == released && former.Life != c.Life {
+			n[keyMoved]++
+		}
+		if c.Outcome == lost {
+			n[keyLost]++
+		}
+		latest[c.Name] = c
+	}
+}
+
+func (n coverage) addBalances(k *checker) {
+	counted := make(map[string]moment) // the start of the latest calm that has counted for a case
+	for _, v := range k.judgeTallies() {
+		if len(v.Shares) < 2 { // one member is always balanced
+			continue
+		}
+		followsFault := slices.ContainsFunc(k.Faults, func(f *Fault) bool { return f.Kind != scale && f.From <= v.calmSince })
+		for name, applies := range map[string]bool{
+			balanceReached:    followsFault && v.isCalm && v.problem == "",
+			balanceAfterFault: followsFault && v.isDue,
+			balanceOfNewList:  v.isDue && v.ListedAt > v.calmSince,
+		} {
+			if applies && counted[name] != v.calmSince {
+				counted[name] = v.calmSince
+				n[name]++
+			}
 		}
 	}
 }

@@ -39,6 +39,7 @@ type History struct {
 	Goals      []*Goal    `json:",omitempty"`
 	RunCalls   []RunCall  `json:",omitempty"`
 	CronJobs   []*CronJob `json:",omitempty"`
+	Tallies    []Tally    `json:",omitempty"`
 	Log        []string   `json:",omitempty"` // of the real replicas, for whoever reads a saved history
 	Surprises  []string   // errors that no fault explains, and what the auditor of a log objects to
 }
@@ -298,7 +299,7 @@ func (h *History) save(dir string) (string, error) {
 		return "", err
 	}
 	lines := strings.NewReplacer(`{"ID"`, "\n"+`{"ID"`, `{"Name"`, "\n"+`{"Name"`, `{"Life"`, "\n"+`{"Life"`, `{"Kind"`, "\n"+`{"Kind"`,
-		`{"From"`, "\n"+`{"From"`, `"at `, "\n"+`"at `)
+		`{"From"`, "\n"+`{"From"`, `{"At"`, "\n"+`{"At"`, `"at `, "\n"+`"at `)
 	path := filepath.Join(dir, fmt.Sprintf("quorumlock-history-%d.json", h.Plan.Seed))
 	return path, os.WriteFile(path, []byte(lines.Replace(string(text))), 0o644)
 }

@@ -35,6 +35,7 @@ func (w *fleet) playDeployment() {
 	for _, e := range w.Events {
 		if !read(w.world, &c.isOver) {
 			c.happen(e)
+			c.awaitBalance()
 		}
 	}
 }

@@ -35,6 +35,7 @@ func playHungDisk(t *testing.T, p *Plan) *History {
 		h.Start = time.Now().Add(-1).UTC()
 		w := newFleet(ctx, h, dir, simnet.New(simnet.Config{UserTimeout: 3 * p.Election, KeepAlive: 19 * time.Second}))
 		w.background.Go(w.pollHealth)
+		stopSpread := w.driveSpread()
 		w.startEvents()
 		pause(w.ctx, p.Span/2) // the cluster is bootstrapped, and its grace period ends
 		w.hangDisk(newDice(p.Seed, "hung disk"))
@@ -42,6 +43,8 @@ func playHungDisk(t *testing.T, p *Plan) *History {
 		for end := w.now() + p.instancesRecoveryTime() + 2*p.Election; w.healthProblem() != "" && w.now() < end; {
 			pause(w.ctx, p.Election)
 		}
+		w.awaitBalance()
+		stopSpread()
 		w.probeInstances()
 		w.closeAll(cancel)
 	})

@@ -12,10 +12,12 @@ import (
 	"github.com/quorumlock/quorumlock/election"
 )
 
-// startProgram starts what every instance and remote client runs: workers, a candidate of an election, and scheduled jobs.
+// startProgram starts what every instance and remote client runs: workers, a candidate of an election, scheduled jobs,
+// and a member of a spread.
 func (w *fleet) startProgram(l *life) {
 	defer w.background.Go(l.jobs.Wait)
 	w.startCronJobs(l)
+	w.joinSpread(l)
 	if w.runsService() {
 		w.startService(l)
 		return
@@ -88,21 +90,30 @@ func (k *worker) campaignFor(name string, lead func(context.Context, *election.T
 	err := election.Run(k.life.ctx, k.life.node, name, func(ctx context.Context, term *election.Term) error {
 		c := k.ask(k.life, k.owner, k.ttl, term.Name(), Terms{Mode: quorumlock.ModeExclusive})
 		granted, until := k.now(), lead(ctx, term)
-		err := term.Err()
-		k.note(func() {
-			c.Asked, c.Granted, c.Until, c.Token, c.LastToken, c.Outcome = asked, granted, until, term.Token(), term.Token(), released
-			if k.life.Ended != 0 {
-				c.Outcome = withLife
-			} else if err != nil {
-				c.Outcome, c.Err = lost, err.Error()
-			}
-		})
+		k.note(func() { c.Asked = asked })
+		k.recordTerm(c, term, granted, until, term.Err())
 		asked = k.now()
 		return nil
 	}, opts...)
 	if k.life.ctx.Err() == nil && read(k.world, &k.life.Ended) == 0 {
 		k.surprise("%s: election.Run has returned %v", k.life.Name, err)
 	}
+}
+
+// recordTerm completes the claim of a term. loss is nil unless the term has lost its lock.
+func (k *worker) recordTerm(c *Claim, term *election.Term, granted, until moment, loss error) {
+	k.note(func() {
+		c.Granted, c.Until = granted, until
+		c.Token, c.LastToken = term.Token(), term.Token()
+		switch {
+		case k.life.Ended != 0:
+			c.Outcome = withLife
+		case loss != nil:
+			c.Outcome, c.Err = lost, loss.Error()
+		default:
+			c.Outcome = released
+		}
+	})
 }
 
 // runJob claims each run of a schedule, early or late. It begins with the last run before its start, as a scheduler that

@@ -91,6 +91,7 @@ func playInstances(t *testing.T, p *Plan) *History {
 		h.Start = time.Now().Add(-1).UTC()
 		w := newFleet(ctx, h, dir, simnet.New(simnet.Config{UserTimeout: 3 * p.Election, KeepAlive: 19 * time.Second})) // as the transport sets them
 		w.planCronJobs()
+		stopSpread := w.driveSpread()
 		var operator sync.WaitGroup
 		operating, dismiss := context.WithCancel(ctx)
 		if p.has(join) {
@@ -109,6 +110,8 @@ func playInstances(t *testing.T, p *Plan) *History {
 		for end := w.now() + p.instancesRecoveryTime() + 2*p.Election; w.healthProblem() != "" && w.now() < end; {
 			pause(w.ctx, p.Election)
 		}
+		w.awaitBalance()
+		stopSpread()
 		dismiss()
 		operator.Wait()
 		w.probeInstances()

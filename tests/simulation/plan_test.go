@@ -108,6 +108,7 @@ var odds = []featureOdds{
 	{observeLeader, 0, 0}, {nestedDo, 0, 0}, {outageClaim, 0, 0}, // see addContracts
 	{bursts, 0, 0}, {longerPath, 0, 0}, // see addBursts
 	{idleHolder, 0, 0}, {earlyBreak, 0, 0}, // see addSlotLinks
+	{spreads, 0, 0}, // see addSpread
 }
 
 // A Plan is all that a seed decides before the run. What each caller asks for comes from a random stream of its own.
@@ -153,6 +154,7 @@ func newPlan(seed uint64) *Plan {
 	p.addFullLinks(newDice(seed, "full links"))
 	p.addBursts(newDice(seed, "bursts"))
 	p.addSlotLinks(newDice(seed, "slot links"))
+	p.addSpread(newDice(seed, "spread"))
 	return p
 }
 

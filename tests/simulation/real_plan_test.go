@@ -81,6 +81,7 @@ func newRealPlan(seed uint64) *Plan {
 	p.addMaintenance(newDice(seed, "maintenance"))
 	p.addBursts(newDice(seed, "bursts"))
 	p.addSlotLinks(newDice(seed, "slot links"))
+	p.addSpread(newDice(seed, "spread"))
 	p.Prelude = 2 * p.recoveryTime()
 	return p
 }

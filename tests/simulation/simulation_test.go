@@ -22,12 +22,12 @@ const withoutVar = "QUORUMLOCK_WITHOUT"
 
 func TestSimulation(t *testing.T) {
 	t.Parallel()
-	simulate(t, testenv.Sized(38, 10), play, newPlan, append(callCases(kindReplica, kindClient), idleThroughFault, string(earlyBreak))...)
+	simulate(t, testenv.Sized(38, 10), play, newPlan, append(callCases(kindReplica, kindClient), idleThroughFault, string(earlyBreak), keyMoved, balanceAfterFault)...)
 }
 
 func TestRealReplicas(t *testing.T) {
 	besideSimulatedLogs(t)
-	simulate(t, testenv.Sized(12, 3), func(t *testing.T, p *Plan) *History { return playOn(t, newRealPlatform, p) }, newRealPlan)
+	simulate(t, testenv.Sized(12, 3), func(t *testing.T, p *Plan) *History { return playOn(t, newRealPlatform, p) }, newRealPlan, balanceAfterFault)
 }
 
 // coveringSeeds take the place of the first seeds of TestInstances, which are the ones that always run.
@@ -52,14 +52,17 @@ func TestInstances(t *testing.T) {
 	besideSimulatedLogs(t)
 	simulate(t, testenv.Sized(len(coveringSeeds), 1), playInstances, func(seed uint64) *Plan {
 		seed = cmp.Or(coveringSeeds[seed], seed)
+		draw := newDeploymentPlan
 		switch seed % 4 {
 		case 1:
-			return newSingleEventPlan(seed)
+			draw = newSingleEventPlan
 		case 3:
-			return newInstancesPlan(seed)
+			draw = newInstancesPlan
 		}
-		return newDeploymentPlan(seed)
-	}, callCases(kindInstance)...)
+		p := draw(seed)
+		p.Features = append(p.Features, fullMinute)
+		return p
+	}, append(callCases(kindInstance), keyMoved, keyLost, balanceAfterFault, balanceOfNewList)...)
 }
 
 // TestDeployments plays each goal of a Deployment once.

@@ -48,6 +48,9 @@ func (w *world) startWorkers(l *life) {
 		w.holdIdly(l)
 		return
 	}
+	if w.has(spreads) && l.Kind != kindIdentity { // its next life would resume the keys' locks as a worker
+		w.joinSpread(l)
+	}
 	for i := range w.workersOf(l) {
 		k := w.newWorker(l, l.dice.fork())
 		if k.own = w.has(ownSessions) && l.Kind != kindIdentity && k.dice.chance(.6); k.own {

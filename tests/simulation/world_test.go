@@ -38,6 +38,8 @@ type world struct {
 	isolated  int    // replicas that run, but are frozen or cut off by an illness
 	leading   *life  // runs the singleton of a Deployment
 	lastRun   moment // the latest run of its job for which a claim was answered
+	list      keyList
+	members   []*member // of the spread, also those that have ended
 
 	counting sync.Mutex // held by countReplicas, so that an outage begins once
 }
@@ -107,6 +109,10 @@ func playOn(t *testing.T, newPlatform func(*world) platform, p *Plan) *History {
 		h.Start = w.start.UTC()
 		w.platform = newPlatform(w)
 		w.equipLinks()
+		stopSpread := func() {}
+		if p.has(spreads) {
+			stopSpread = w.driveSpread()
+		}
 		w.populate()
 		for _, e := range p.Events {
 			w.busy.Go(func() {
@@ -118,6 +124,11 @@ func playOn(t *testing.T, newPlatform func(*world) platform, p *Plan) *History {
 		w.background.Go(func() { w.observe(looking) })
 		w.busy.Wait()
 		w.platform.awaitRecovery()
+		if p.has(spreads) {
+			w.awaitBalance()
+			stopSpread()
+			w.leaveSpread()
+		}
 		time.Sleep(w.longestTTL() + 2*w.TTL + 2*time.Second) // what is to end by itself does, while sessions live
 		w.probe()
 		stopLooking()

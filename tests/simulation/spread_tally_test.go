@@ -1,0 +1,80 @@
+package simulation
+
+import (
+	"maps"
+	"slices"
+	"time"
+)
+
+// This file records what check_spread_test.go judges.
+
+// fullMinute is on if instances run for the whole of balanceTime after a fault, as replicas with a spread always do.
+// Without it they run only until the keys are balanced. That is quicker, but does not show that the keys stay balanced.
+const fullMinute feature = "full minute"
+
+const tallyPeriod = 2 * time.Second
+
+// A Tally is where the keys of the spread run at one moment.
+type Tally struct {
+	At       moment
+	ListedAt moment // when the list last changed
+	Shares   []Share
+	Missing  []string `json:",omitempty"` // listed keys that run nowhere
+	Unlisted []string `json:",omitempty"` // keys that run, but are not listed
+}
+
+// A Share is the number of keys that one member runs.
+type Share struct {
+	Life    string
+	Keys    int
+	IsReady bool
+}
+
+func (w *world) tally() {
+	var members []*member
+	w.note(func() { members, _ = split(w.members, func(m *member) bool { return m.life.Ended == 0 }) })
+	t := Tally{At: w.now()}
+	for _, m := range members {
+		t.Shares = append(t.Shares, Share{Life: m.life.Name, IsReady: m.life.node.Status().Ready})
+	}
+	w.note(func() {
+		running := make(map[string]bool)
+		for i, m := range members {
+			t.Shares[i].Keys = len(m.running)
+			maps.Copy(running, m.running)
+		}
+		for _, key := range w.list.keys {
+			if !running[key] {
+				t.Missing = append(t.Missing, key)
+			}
+			delete(running, key)
+		}
+		t.Unlisted = slices.Sorted(maps.Keys(running))
+		t.ListedAt = w.list.changedAt
+		w.history.Tallies = append(w.history.Tallies, t)
+	})
+}
+
+// awaitBalance waits until the balance is due, or is reached: see fullMinute. It gives up if the members do not come
+// to rest, which other checks report.
+func (w *world) awaitBalance() {
+	for end := w.now() + 4*balanceTime; w.now() < end && pause(w.ctx, tallyPeriod); {
+		var isDone bool
+		w.note(func() { isDone = newChecker(w.history).canJudgeBalance() })
+		if isDone {
+			return
+		}
+	}
+}
+
+// canJudgeBalance reports whether the latest tally is one that awaitBalance waits for.
+func (k *checker) canJudgeBalance() bool {
+	verdicts := k.judgeTallies()
+	if len(verdicts) == 0 {
+		return false
+	}
+	last := verdicts[len(verdicts)-1]
+	mayEndEarly := k.Plan.has(discovery) && !k.Plan.has(fullMinute)
+	endsEarly := mayEndEarly && last.isCalm && last.problem == ""
+	return last.isDue || endsEarly
+}
