@@ -146,7 +146,7 @@ func (r *runner) runTerm(ctx context.Context, t *Term) (action, error) {
 	t.managedByRun = true
 	returned := make(chan struct{})
 	var watchers sync.WaitGroup
-	defer r.watchForStuck(t, r.log, returned)()
+	defer r.watchForStuck(t, r.log, returned, nil /* alsoReport */)()
 	if r.acceptYield != nil {
 		watchers.Go(func() { r.handleYieldRequests(t, returned) })
 	}

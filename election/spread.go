@@ -37,8 +37,8 @@ const (
 // The result of lead affects only its own key:
 //
 //   - nil: lead is called again, in a new term.
-//   - an error or a panic: the same, after a backoff of up to 30 s (see [Retry]). The key stays in this process meanwhile,
-//     so use [Health] to take all keys away from a process that cannot work.
+//   - an error or a panic: the same, after a backoff that grows to about 30 s (see [Retry]). The key stays in this process
+//     meanwhile, so use [Health] to take all keys away from a process that cannot work.
 //   - ErrStop: this process leaves the key to the others, for as long as the key stays in its list.
 //
 // Spread also accepts [Value], [Logger], [Grace], [OnIgnored] and [Watchdog].

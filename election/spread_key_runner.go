@@ -29,20 +29,35 @@ type keyRunner struct {
 	ctx     context.Context
 	end     context.CancelCauseFunc
 
-	isHolding  atomic.Bool
-	wasRefused atomic.Bool
+	isHolding atomic.Bool
+	isPausing atomic.Bool
 }
 
 func (r *keyRunner) run() {
+	hasReturned := false
+	defer func() {
+		if !hasReturned { // the function has called runtime.Goexit
+			r.reportOutcome(nil, errGoexit)
+			r.pause(pauseAfterRefusal)
+		}
+	}()
+	if err := r.runTerms(); err != nil {
+		r.reportRefusal(err)
+	}
+	hasReturned = true
+}
+
+// runTerms returns an error if the lock was refused.
+func (r *keyRunner) runTerms() error {
 	delays := backoff.Exponential{Min: minBackoff, Max: r.set.maxBackoff}
 	hold, err := r.acquire(r.From)
 	for err == nil {
 		if again := r.holdForOneTerm(hold, &delays); !again {
-			return
+			return nil
 		}
 		hold, err = r.acquire(sessions.ID{})
 	}
-	r.pauseAfter(err)
+	return err
 }
 
 // acquire queues behind the given holder, or takes a free key if from is the zero ID.
@@ -54,22 +69,25 @@ func (r *keyRunner) acquire(from sessions.ID) (*quorumlock.Hold, error) {
 	return r.session.Acquire(r.ctx, name, quorumlock.Value(r.set.value), quorumlock.MaxQueue(1))
 }
 
-// pauseAfter keeps the runner in its set for a while after a refused claim, which prevents the next claim.
-func (r *keyRunner) pauseAfter(err error) {
-	if r.ctx.Err() != nil || r.session.Err() != nil {
-		return
-	}
-	r.wasRefused.Store(true)
-	r.set.wake()
-	pause := pauseAfterRace
-	isRace := errors.Is(err, quorumlock.ErrHeld) || errors.Is(err, quorumlock.ErrQueueFull)
-	if !isRace && !errors.Is(err, quorumlock.ErrBusy) {
-		pause = pauseAfterRefusal
+// reportRefusal reports a refused claim unless it has only lost a race, and then pauses.
+func (r *keyRunner) reportRefusal(err error) {
+	switch {
+	case r.ctx.Err() != nil, r.session.Err() != nil:
+	case errors.Is(err, quorumlock.ErrHeld), errors.Is(err, quorumlock.ErrQueueFull), errors.Is(err, quorumlock.ErrBusy):
+		r.pause(pauseAfterRace)
+	default:
 		r.set.log.Warn("cannot take a key", "key", r.Key, "err", err)
 		r.set.setFailure(r.Key, "its lock is refused", err)
+		r.pause(pauseAfterRefusal)
 	}
+}
+
+// pause keeps a runner that has no lock in its set, which prevents the next claim of the key.
+func (r *keyRunner) pause(d time.Duration) {
+	r.isPausing.Store(true)
+	r.set.wake()
 	select {
-	case <-time.After(pause):
+	case <-time.After(d):
 	case <-r.session.Done():
 	case <-r.ctx.Done():
 	}
@@ -113,9 +131,15 @@ func (r *keyRunner) holdForOneTerm(hold *quorumlock.Hold, delays *backoff.Expone
 func (r *keyRunner) lead(t *Term) (termErr, err error) {
 	log := r.set.log.With("key", r.Key)
 	log.Debug("term began", "token", t.Token())
-	recovery := time.AfterFunc(recoveredAfter, func() { r.set.clearFailure(r.Key) })
+	recovery := time.AfterFunc(recoveredAfter, func() {
+		if t.Err() == nil {
+			r.set.clearFailure(r.Key)
+		}
+	})
 	returned := make(chan struct{})
-	waitForStuckReport := r.set.watchForStuck(t, log, returned)
+	waitForStuckReport := r.set.watchForStuck(t, log, returned, func() {
+		r.set.setFailure(r.Key, "its function ignores that its term has ended", t.Err())
+	})
 	defer func() {
 		recovery.Stop()
 		close(returned)

@@ -66,18 +66,21 @@ func (s *keySet) isEmpty() bool {
 	return len(s.runners) == 0
 }
 
-// claims returns the keys that the session wants to run, except those for which isGranted is true.
-func (s *keySet) claims(session *quorumlock.Session, isGranted func(key string) bool) map[string]sessions.ID {
+// claims returns the Claims and the Busy keys of spread.Local. isGranted reports what the view shows.
+func (s *keySet) claims(session *quorumlock.Session, isGranted func(key string) bool) (claims map[string]sessions.ID, busy map[string]bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	claims := make(map[string]sessions.ID)
+	claims = make(map[string]sessions.ID)
+	busy = make(map[string]bool)
 	for key, r := range s.runners {
-		wantsKey := r.session == session && r.ctx.Err() == nil && !r.wasRefused.Load()
-		if wantsKey && !isGranted(key) {
+		wantsKey := r.session == session && r.ctx.Err() == nil && !r.isPausing.Load()
+		if !wantsKey {
+			busy[key] = true
+		} else if !isGranted(key) {
 			claims[key] = r.From
 		}
 	}
-	return claims
+	return claims, busy
 }
 
 // giveUp ends the terms of keys that go to other members.

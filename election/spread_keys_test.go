@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -145,6 +146,36 @@ func TestSpreadWaitsLongerForASlowList(t *testing.T) {
 	})
 }
 
+func TestSpreadEndsEachHungListAsSoonAsTheFirst(t *testing.T) {
+	withFleet(t, threeReplicas, func(t *testing.T, f *fleet) {
+		var calls atomic.Int32
+		f.start(func(ctx context.Context, id uint64) error {
+			return election.Spread(ctx, f.Node(id), tenants, func(ctx context.Context) ([]string, error) {
+				if calls.Add(1)%2 == 0 {
+					<-ctx.Done()
+				}
+				return nil, ctx.Err()
+			}, f.lead(id))
+		}, 1)
+		time.Sleep(150 * time.Second)
+		require.GreaterOrEqual(t, calls.Load(), int32(10))
+	})
+}
+
+// testing.T.Fatal calls runtime.Goexit.
+func TestSpreadPausesAfterAFunctionHasEndedItsGoroutine(t *testing.T) {
+	withFleet(t, threeReplicas, func(t *testing.T, f *fleet) {
+		f.start(func(ctx context.Context, id uint64) error {
+			return election.Spread(ctx, f.Node(id), tenants, listOf("a"), func(context.Context, string, *election.Term) error {
+				runtime.Goexit()
+				return nil
+			})
+		}, 1)
+		time.Sleep(15 * time.Second)
+		require.EqualValues(t, 2, f.stats(1).Failures)
+	})
+}
+
 func TestSpreadRunsTheValidKeys(t *testing.T) {
 	withFleet(t, threeReplicas, func(t *testing.T, f *fleet) {
 		keys := []string{"b", "a", "", "twice", "\xff", "twice", "#spread"}
@@ -269,11 +300,14 @@ func TestSpreadReportsAFunctionThatIgnoresItsContext(t *testing.T) {
 		list.set(listOf("other", "third"))
 		time.Sleep(12 * time.Second)
 		require.ErrorContains(t, check(), "tenant/stuck")
+		require.Equal(t, 1, f.stats(1).Failing)
+		require.Contains(t, f.warnings(1), "ignores that its term has ended")
 		require.Equal(t, []string{"#spread", "other", "stuck", "third"}, f.lockNames())
 
 		close(unblock)
 		time.Sleep(time.Second)
 		require.NoError(t, check())
+		require.Zero(t, f.stats(1).Failing)
 		require.Equal(t, []string{"#spread", "other", "third"}, f.lockNames())
 	})
 }

@@ -21,8 +21,8 @@ type keyLister struct {
 	list atomic.Pointer[spread.List]
 
 	accepted []string // as the function returned it
-	// timeout bounds a call, since a call on a dead connection may never end. It doubles after each call that it has ended,
-	// so that a slow function still succeeds.
+	// timeout bounds a call, since a call on a dead connection may never end. It is twice the length of the last call that
+	// succeeded or timed out, so that a slow function still succeeds.
 	timeout      time.Duration
 	listWarning  standingWarning
 	validWarning standingWarning
@@ -66,6 +66,7 @@ func (k *keyLister) run(ctx context.Context) {
 func (k *keyLister) call(ctx context.Context) ([]string, error) {
 	callCtx, cancel := context.WithTimeout(ctx, k.timeout)
 	defer cancel()
+	start := time.Now()
 	var keys []string
 	returned := make(chan error, 1)
 	go func() {
@@ -80,8 +81,8 @@ func (k *keyLister) call(ctx context.Context) ([]string, error) {
 	for {
 		select {
 		case err := <-returned:
-			if err != nil && callCtx.Err() != nil {
-				k.timeout *= 2
+			if err == nil || callCtx.Err() != nil {
+				k.timeout = max(2*time.Since(start), defaultListInterval)
 			}
 			return keys, err
 		case <-slow:

@@ -246,7 +246,7 @@ func (l *spreadLoop) plan(local spread.Local, now time.Time) (plan spread.Plan, 
 	if !l.view.Synced() {
 		return spread.Plan{}, false
 	}
-	local.Claims = l.keys.claims(l.session, func(key string) bool { return l.view.Holds(local.Session, key) })
+	local.Claims, local.Busy = l.keys.claims(l.session, func(key string) bool { return l.view.Holds(local.Session, key) })
 	return l.planner.Plan(l.view, local, now), true
 }
 

@@ -8,12 +8,12 @@ import (
 
 // watchForStuck reports a lead function that is still running a grace period after its term has ended. The caller closes
 // returned when the function returns, and then calls wait. A running term needs no goroutine for this, which matters to a
-// spread with many keys.
-func (c *config) watchForStuck(t *Term, log *slog.Logger, returned <-chan struct{}) (wait func()) {
+// spread with many keys. alsoReport may be nil.
+func (c *config) watchForStuck(t *Term, log *slog.Logger, returned <-chan struct{}, alsoReport func()) (wait func()) {
 	finished := make(chan struct{})
 	stop := context.AfterFunc(t.ctx, func() {
 		defer close(finished)
-		c.reportIfStuck(t, log, returned)
+		c.reportIfStuck(t, log, returned, alsoReport)
 	})
 	return func() {
 		if hasStarted := !stop(); hasStarted {
@@ -22,7 +22,7 @@ func (c *config) watchForStuck(t *Term, log *slog.Logger, returned <-chan struct
 	}
 }
 
-func (c *config) reportIfStuck(t *Term, log *slog.Logger, returned <-chan struct{}) {
+func (c *config) reportIfStuck(t *Term, log *slog.Logger, returned <-chan struct{}, alsoReport func()) {
 	select {
 	case <-returned: // with a grace period of 0, the next select could choose either case
 		return
@@ -34,6 +34,9 @@ func (c *config) reportIfStuck(t *Term, log *slog.Logger, returned <-chan struct
 	case <-time.After(c.grace):
 	}
 	log.Error("function ignores that its term has ended", "token", t.Token(), "cause", t.Err(), "for", c.grace)
+	if alsoReport != nil {
+		alsoReport()
+	}
 	if c.stuckTerms != nil {
 		c.stuckTerms.Store(t, t.Name())
 		defer func() {

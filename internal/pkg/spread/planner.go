@@ -22,16 +22,9 @@ const (
 	// maxImbalance ends that wait, in case members keep leaving.
 	maxImbalance = 5 * time.Minute
 
-	// startDelay is how long a new member leaves free keys alone, so that members which start together share them.
-	startDelay = time.Second
-	// claimPatience is how long a free key waits for the member that should take it. That member may be dead, or may not
-	// list the key.
-	claimPatience = 2 * time.Second
 	// minTerm is how long a member that stays keeps a key, whoever waits for it. A waiter that had meant the former holder
 	// withdraws in that time.
 	minTerm = 2 * time.Second
-	// leaderlessAfter is how long a key is free before it is reported.
-	leaderlessAfter = 5 * time.Second
 )
 
 // Local is what a member knows of itself, beside the view.
@@ -45,6 +38,8 @@ type Local struct {
 	// Claims has the keys that the member has requested, and that the view does not show as granted yet. The value is the
 	// From of the Claim.
 	Claims map[string]sessions.ID
+	// Busy has the keys that the member cannot request at the moment, for example because a former term has yet to return.
+	Busy map[string]bool
 }
 
 // A Claim is a key that a member should request.
@@ -69,86 +64,48 @@ type Plan struct {
 
 // A Planner makes the plans of one member. It remembers only since when it has seen what. The zero value is ready.
 type Planner struct {
-	freeSince      map[string]time.Time
-	histories      map[sessions.ID]history
-	lastDeparture  time.Time
+	free freeKeys
+	// hasHadKeys has an entry for each member that accepted keys at the last plan.
+	hasHadKeys     map[sessions.ID]bool
+	lastJoin       time.Time
+	lastDeparture  time.Time // of a member that has had keys
 	imbalanceSince time.Time // zero while there is no imbalance
-}
-
-// A history is what earlier plans have seen of a member that accepts keys.
-type history struct {
-	keys     int
-	lastGain time.Time // when keys last grew; zero if the member has never had a key
 }
 
 // Plan returns the member's next steps. The view must be synced.
 func (p *Planner) Plan(view *View, local Local, now time.Time) Plan {
 	r := newRound(view, local, now)
-	p.updateHistories(r)
+	p.noteMembers(r)
 	free, abandoned := r.unplacedKeys()
-	p.updateFreeKeys(r, free)
+	p.free.update(r, free)
 	r.giveUpKeys()
 	p.rebalance(r) // before the loads include keys that nobody has requested yet, since those depend on the list
-	p.placeFreeKeys(r, free)
+	p.free.place(r, free, p.lastJoin)
 	r.placeAbandonedKeys(abandoned)
 	return r.plan
 }
 
-func (p *Planner) updateHistories(r *round) {
-	current := make(map[sessions.ID]history, len(r.members))
+// noteMembers records when members have joined and left.
+func (p *Planner) noteMembers(r *round) {
+	current := make(map[sessions.ID]bool, len(r.members))
 	for _, m := range inState(r.members, Established, New, Restarted) {
-		h := p.histories[m.member]
-		if m.keys > h.keys {
-			h.lastGain = r.now
+		hadKeys, isKnown := p.hasHadKeys[m.member]
+		if !isKnown {
+			p.lastJoin = r.now
 		}
-		h.keys = m.keys
-		current[m.member] = h
+		current[m.member] = hadKeys || m.keys > 0
 	}
-	for id, h := range p.histories {
-		_, stays := current[id]
-		if hadKeys := !h.lastGain.IsZero(); hadKeys && !stays {
+	for id, hadKeys := range p.hasHadKeys {
+		if _, stays := current[id]; hadKeys && !stays {
 			p.lastDeparture = r.now
 		}
 	}
-	p.histories = current
-}
-
-func (p *Planner) updateFreeKeys(r *round, free []string) {
-	current := make(map[string]time.Time, len(free))
-	for _, key := range free {
-		since := cmp.Or(p.freeSince[key], r.now)
-		current[key] = since
-		if r.hasPassed(since.Add(leaderlessAfter)) {
-			r.plan.Leaderless = append(r.plan.Leaderless, key)
-		}
-	}
-	p.freeSince = current
-}
-
-// placeFreeKeys gives the keys without a holder to the members that are the least likely to crash.
-func (p *Planner) placeFreeKeys(r *round, free []string) {
-	free = slices.DeleteFunc(free, r.isClaimed)
-	receivers := r.firstChoice([]State{Established}, []State{New}, []State{Restarted})
-	shares := fill(receivers, len(free))
-	if len(free) == 0 || !r.accepts() || !r.hasPassed(r.local.AcceptingSince.Add(startDelay)) {
-		return
-	}
-	for i, receiver := range receivers {
-		// A member that is still getting keys is only busy.
-		isStalled := shares[i] > 0 && r.hasPassed(p.histories[receiver.member].lastGain.Add(claimPatience))
-		for _, key := range free[:shares[i]] {
-			isOwn := receiver.member == r.local.Session
-			if isOwn || isStalled && r.hasPassed(p.freeSince[key].Add(claimPatience)) {
-				r.plan.Take = append(r.plan.Take, Claim{Key: key})
-			}
-		}
-		free = free[shares[i]:]
-	}
+	p.hasHadKeys = current
 }
 
 // rebalance takes running keys from the members that have too many.
 func (p *Planner) rebalance(r *round) {
-	moves := transfers(inState(r.members, Established))
+	moves := transfers(withRoomForAShare(inState(r.members, Established)))
 	if len(moves) == 0 || r.local.State != Established {
 		p.imbalanceSince = time.Time{}
 		return

@@ -58,7 +58,7 @@ func numbered(count int) (keys []string) {
 func (w *world) join(state State, list *List) *planned {
 	m := &planned{Local: Local{Session: sessions.ID{Replica: uint64(w.token)}, State: state, AcceptingSince: w.now.Add(-time.Minute), List: list}}
 	w.members = append(w.members, m)
-	w.apply(locktype.EventGranted, LockSuffix, m.Session, Report{State: state}.Encode())
+	w.apply(locktype.EventGranted, LockSuffix, m.Session, Report{State: state, Keys: list.Len()}.Encode())
 	return m
 }
 
@@ -191,27 +191,79 @@ func TestFreeKeysGoToTheMembersLeastLikelyToCrash(t *testing.T) {
 	w.join("of a later release", list)
 	for _, state := range []State{Restarted, New, Established} {
 		best := w.join(state, list)
+		w.planAfter(joinPatience)
 		claims := w.allClaims(t)
 		require.Len(t, claims, 6)
 		for _, m := range claims {
 			require.Same(t, best, m)
 		}
+		for _, m := range w.members {
+			m.free = freeKeys{} // or the keys would be overdue by the end
+		}
+	}
+	w.join(New, list)
+	require.Len(t, w.plan(w.members[3]).Take, 2, "one established member does not take all keys beside two new members")
+}
+
+func TestTheShareOfADeadMemberIsDividedAmongTheOthers(t *testing.T) {
+	w, list := newWorld(), listOf(t, numbered(400))
+	for range 5 {
+		w.join(Established, list)
+	}
+	w.members = w.members[1:]
+	for range 2 {
+		for c, m := range w.allClaims(t) { // which also checks that no two members claim a key
+			w.carryOut(m, c)
+		}
+		w.planAfter(claimPatience)
+	}
+	require.Len(t, w.view.locks, 400)
+	require.Less(t, slices.Max(w.loads()), 115)
+}
+
+func TestAKeyThatOneMemberListsIsTakenWhateverTheOthersDo(t *testing.T) {
+	w := newWorld()
+	only := w.join(Restarted, listOf(t, []string{"only"}))
+	for range 29 {
+		w.join(Established, listOf(t, nil))
+	}
+	start := w.now
+	for i := 0; len(w.plan(only).Take) == 0; i++ {
+		require.Less(t, w.now.Sub(start), 6*claimPatience)
+		w.grant(w.members[1+i%29], fmt.Sprint("other", i))
+		w.now = w.now.Add(100 * time.Millisecond)
 	}
 }
 
-func TestAFreeKeyWaitsOnlyForAMemberThatMakesProgress(t *testing.T) {
-	w, list := newWorld(), listOf(t, numbered(8))
-	quick, slow := w.join(Established, list), w.join(Established, list)
-	for _, c := range w.plan(quick).Take {
-		w.carryOut(quick, c)
+// In a slow cluster no claim is answered, and so every member seems late to all others.
+func TestASlowClusterGetsABoundedNumberOfClaims(t *testing.T) {
+	w, list := newWorld(), listOf(t, numbered(3000))
+	for range 30 {
+		w.join(Established, list).Claims = map[string]sessions.ID{}
 	}
-	for range 2 {
-		w.now = w.now.Add(claimPatience - time.Millisecond)
-		w.carryOut(slow, w.plan(slow).Take[0])
-		require.Empty(t, w.plan(quick).Take)
+	total := 0
+	for range 10 {
+		for _, m := range w.members {
+			for _, c := range w.plan(m).Take {
+				m.Claims[c.Key] = c.From
+				total++
+			}
+		}
+		w.now = w.now.Add(claimPatience)
 	}
-	w.now = w.now.Add(claimPatience)
-	require.Len(t, w.plan(quick).Take, 2)
+	require.Equal(t, 3000, total)
+}
+
+func TestAShortListDoesNotLeaveTheOthersUneven(t *testing.T) {
+	w, list := newWorld(), listOf(t, numbered(120))
+	w.grant(w.join(Established, list), numbered(120)...)
+	w.join(Established, list)
+	w.join(Established, listOf(t, nil))
+	w.planAfter(imbalancePatience)
+	for c, m := range w.allClaims(t) {
+		w.carryOut(m, c)
+	}
+	require.Equal(t, []int{60, 60, 0}, w.loads())
 }
 
 func TestASlowClaimDoesNotMoveAKeyTwice(t *testing.T) {

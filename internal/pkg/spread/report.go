@@ -33,8 +33,8 @@ const (
 // Accepts reports whether a member in this state takes keys.
 func (s State) Accepts() bool { return s == Established || s == New || s == Restarted }
 
-// A Report is what a member publishes as the value of the shared lock. The other members read State. The remaining
-// fields are for operators.
+// A Report is what a member publishes as the value of the shared lock. The other members read State and Keys. The
+// remaining fields are for operators.
 type Report struct {
 	State State `json:"state"`
 	// Keys is the length of the member's list.

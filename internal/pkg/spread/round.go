@@ -23,7 +23,7 @@ type round struct {
 func newRound(view *View, local Local, now time.Time) *round {
 	r := &round{view: view, local: local, now: now, byID: make(map[sessions.ID]*load, len(view.members))}
 	for _, m := range slices.Backward(view.members) {
-		l := &load{member: m.session, state: m.state}
+		l := &load{member: m.session, state: m.state, listed: m.listed}
 		r.members = append(r.members, l)
 		r.byID[m.session] = l
 		if m.session != local.Session && m.state.Accepts() {
@@ -79,14 +79,15 @@ func (r *round) hasPassed(t time.Time) bool {
 	return false
 }
 
-// firstChoice returns the members of the first group of states that has any.
-func (r *round) firstChoice(groups ...[]State) []*load {
-	for _, states := range groups {
-		if members := inState(r.members, states...); len(members) > 0 {
-			return members
+// takeFree claims up to limit of the free keys, and returns how many it has claimed.
+func (r *round) takeFree(keys []string, limit int) (count int) {
+	for _, key := range keys {
+		if count < limit && !r.local.Busy[key] {
+			r.plan.Take = append(r.plan.Take, Claim{Key: key})
+			count++
 		}
 	}
-	return nil
+	return count
 }
 
 // unplacedKeys returns the listed keys that are free, and those that their holders want to give away.
@@ -112,7 +113,7 @@ func (r *round) mayQueueFor(key string, l *lock) bool {
 // placeAbandonedKeys divides the keys of the members that leave. New members get their part, so that in a rolling update
 // the keys go straight to the pods that stay.
 func (r *round) placeAbandonedKeys(keys []string) {
-	receivers := r.firstChoice([]State{Established, New}, []State{Restarted})
+	receivers := willingReceivers(r.members)
 	for i, share := range fill(receivers, len(keys)) {
 		if receivers[i].member == r.local.Session && r.accepts() {
 			for _, key := range keys[:share] {

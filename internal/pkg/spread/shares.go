@@ -14,11 +14,37 @@ type load struct {
 	member sessions.ID
 	state  State
 	keys   int
+	listed int // the length of the member's list
 }
 
 // inState returns the members that have one of the states, in the same order.
 func inState(members []*load, states ...State) []*load {
 	return slices.DeleteFunc(slices.Clone(members), func(m *load) bool { return !slices.Contains(states, m.state) })
+}
+
+// willingReceivers returns the members that accept keys. Those that follow a crash count only if there are no others.
+func willingReceivers(members []*load) []*load {
+	if receivers := inState(members, Established, New); len(receivers) > 0 {
+		return receivers
+	}
+	return inState(members, Restarted)
+}
+
+// withRoomForAShare leaves out the members whose list is shorter than an even share. The keys that were meant for them would
+// never move, and the other members would stay uneven.
+func withRoomForAShare(members []*load) []*load {
+	even := evenShare(members)
+	return slices.DeleteFunc(members, func(m *load) bool { return m.listed < even })
+}
+
+// evenShare returns the average number of keys, rounded down.
+func evenShare(members []*load) int { return totalKeys(members) / max(len(members), 1) }
+
+func totalKeys(members []*load) (total int) {
+	for _, m := range members {
+		total += m.keys
+	}
+	return total
 }
 
 // fill adds count keys to the members with the fewest keys, and returns how many each member gets. Of members with
@@ -65,15 +91,8 @@ func transfers(members []*load) (all []transfer) {
 
 // surpluses returns by how many keys each member exceeds its even share. A member that lacks keys has a negative surplus.
 func surpluses(members []*load) []int {
-	if len(members) == 0 {
-		return nil
-	}
-	total := 0
-	for _, m := range members {
-		total += m.keys
-	}
-	even := total / len(members)
-	remainder := total % len(members)
+	even := evenShare(members)
+	remainder := totalKeys(members) - even*len(members)
 	surplus := make([]int, len(members))
 	// Some members have one key more than the others. It saves a move to choose those that have that key already.
 	for i, m := range members {

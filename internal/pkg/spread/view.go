@@ -26,7 +26,8 @@ type request struct {
 
 type member struct {
 	request
-	state State
+	state  State
+	listed int
 }
 
 type lock struct {
@@ -112,10 +113,11 @@ func (v *View) applyToMembers(e *locktype.Event) {
 	report, isReport := ParseReport(e.Value)
 	switch {
 	case e.Kind == locktype.EventGranted && isReport:
-		v.members = append(v.members, member{request: r, state: report.State})
+		v.members = append(v.members, member{request: r, state: report.State, listed: report.Keys})
 	case index < 0:
 	case e.Kind == locktype.EventValue:
 		v.members[index].state = report.State
+		v.members[index].listed = report.Keys
 	case e.Kind == locktype.EventReleased, e.Kind == locktype.EventLost:
 		v.members = slices.Delete(v.members, index, index+1)
 	}

@@ -1,0 +1,129 @@
+package spread
+
+import (
+	"cmp"
+	"math/bits"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+const (
+	// Members that start together should share the keys at once. So while no member is established, free keys wait until no
+	// member has joined for joinPatience. They wait for maxJoinWait at most.
+	joinPatience = time.Second
+	maxJoinWait  = 5 * time.Second
+	// claimPatience is how long a free key waits for a member that should take it. That member may be dead, or may not list
+	// the key.
+	claimPatience = 2 * time.Second
+	// leaderlessAfter is how long a key is free before it is reported.
+	leaderlessAfter = 5 * time.Second
+
+	// A member has a bounded number of claims under way, so a plan that turns out wrong wastes few of them. The bound grows
+	// with the list, because plans are then less frequent.
+	minClaimWindow   = 256
+	keysPerClaimSlot = 20
+	// takeoverShare is the part of that window which the keys of other members may fill. If the cluster is slow, all members
+	// seem late to each other, and further claims would slow the cluster down more.
+	takeoverShare = 4
+)
+
+// freeKeys remembers since when each listed key has had no holder.
+type freeKeys struct{ since map[string]time.Time }
+
+func (f *freeKeys) update(r *round, free []string) {
+	current := make(map[string]time.Time, len(free))
+	for _, key := range free {
+		since := cmp.Or(f.since[key], r.now)
+		current[key] = since
+		if r.hasPassed(since.Add(leaderlessAfter)) {
+			r.plan.Leaderless = append(r.plan.Leaderless, key)
+		}
+	}
+	f.since = current
+}
+
+// place divides the keys without a holder. lastJoin is when a member last began to accept keys.
+func (f *freeKeys) place(r *round, free []string, lastJoin time.Time) {
+	free = slices.DeleteFunc(free, r.isClaimed)
+	receivers := receiversOfFreeKeys(r.members)
+	shares := fill(receivers, len(free))
+	if len(free) == 0 || !r.accepts() {
+		return
+	}
+	start := r.local.AcceptingSince
+	if isColdStart := len(inState(r.members, Established)) == 0; isColdStart {
+		start = slices.MinFunc([]time.Time{lastJoin.Add(joinPatience), start.Add(maxJoinWait)}, time.Time.Compare)
+	}
+	if !r.hasPassed(start) {
+		return
+	}
+	var own, overdue []string
+	for i, receiver := range receivers {
+		share := free[:shares[i]]
+		free = free[shares[i]:]
+		if receiver.member == r.local.Session {
+			own = share
+		} else {
+			overdue = append(overdue, f.overdue(r, share, start, newLineUp(r, receivers, receiver))...)
+		}
+	}
+	window := max(minClaimWindow, r.local.List.Len()/keysPerClaimSlot)
+	underWay := 0
+	for _, from := range r.local.Claims {
+		if isFree := from == (sessions.ID{}); isFree {
+			underWay++
+		}
+	}
+	underWay += r.takeFree(own, window-underWay)
+	r.takeFree(overdue, window/takeoverShare-underWay)
+}
+
+// receiversOfFreeKeys prefers the members that are the least likely to crash, but does not let a few of them take all keys.
+func receiversOfFreeKeys(members []*load) []*load {
+	established := inState(members, Established)
+	if len(established) > 0 && len(established) >= len(inState(members, New)) {
+		return established
+	}
+	return willingReceivers(members)
+}
+
+// overdue returns the keys of another member's share that this member should take by now. One member steps in for each key
+// after claimPatience. Their number then doubles with each claimPatience, so that all members do not claim all keys at once.
+func (f *freeKeys) overdue(r *round, share []string, start time.Time, line lineUp) (keys []string) {
+	for _, key := range share {
+		since := f.since[key]
+		if since.Before(start) {
+			since = start
+		}
+		turns := 1 + bits.Len(uint(line.placeFor(key)))
+		if r.hasPassed(since.Add(time.Duration(turns) * claimPatience)) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// A lineUp says where this member stands among those that can step in for a receiver. The other receivers stand first, and
+// then the remaining members. Within each of these groups, every key has another order.
+type lineUp struct {
+	ahead       int // members in an earlier group
+	index, size int // of this member's group
+}
+
+func newLineUp(r *round, receivers []*load, late *load) lineUp {
+	self := r.byID[r.local.Session]
+	others := slices.DeleteFunc(slices.Clone(receivers), func(m *load) bool { return m == late })
+	if index := slices.Index(others, self); index >= 0 {
+		return lineUp{index: index, size: len(others)}
+	}
+	rest := slices.DeleteFunc(inState(r.members, Established, New, Restarted), func(m *load) bool { return slices.Contains(receivers, m) })
+	return lineUp{ahead: len(others), index: slices.Index(rest, self), size: len(rest)}
+}
+
+// placeFor returns how many members stand before this member for a key.
+func (l lineUp) placeFor(key string) int {
+	rotation := int(hashed(key).hash >> 16 & 0xffff) // the keys of a share have similar high bits
+	return l.ahead + (l.index+rotation)%l.size
+}
