@@ -72,9 +72,8 @@ func (all InstanceInfos) trusted() InstanceInfos {
 func (all InstanceInfos) oldestAge() (oldest time.Duration) {
 	hasHealthyVoter := all.Has(func(m InstanceInfo) bool { return m.Voting && m.Crashes == 0 })
 	for _, m := range all {
-		hasCrashed := m.Crashes > 0
-		isDistrusted := m.InCrashLoop || hasCrashed && hasHealthyVoter
-		if !isDistrusted {
+		defersToHealthyVoter := m.Crashes > 0 && hasHealthyVoter
+		if !m.InCrashLoop && !defersToHealthyVoter {
 			oldest = max(oldest, m.Age+m.ReportAge)
 		}
 	}

@@ -69,6 +69,7 @@ var impureTime = []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep"
 // that run in the bubbles of testing/synctest, where no real time passes. To wait
 // for something is none: wait for the event.
 var maySleep = map[string]string{
+	"election/spread_pods_test.go":                "it runs in bubbles of testing/synctest",
 	"internal/testing/simlog/trouble.go":          "it runs in bubbles of testing/synctest",
 	"internal/testing/lab/slow_disk.go":           "the delay is the fault",
 	"internal/testing/lab/sync_delay.go":          "the delay is the fault",
