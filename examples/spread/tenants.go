@@ -12,7 +12,7 @@ import (
 
 // runTenants runs this process's share of the tenants, until ctx ends.
 func runTenants(ctx context.Context, node *quorumlock.Node) error {
-	return election.Spread(ctx, node, "tenants/", listTenants, serveTenant)
+	return election.Spread(ctx, node, "tenant/", listTenants, serveTenant)
 }
 
 // listTenants is called every 10 s. An application would ask its database.

@@ -52,7 +52,7 @@ func run(ctx context.Context) error {
 	return app.Serve(ctx, node, server,
 		func(ctx context.Context) error { return election.Run(ctx, node, "exporter", export) },
 		func(ctx context.Context) error {
-			return election.Spread(ctx, node, "tenants/", listTenants, serveTenant)
+			return election.Spread(ctx, node, "tenant/", listTenants, serveTenant)
 		},
 	)
 }
