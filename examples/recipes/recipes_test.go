@@ -7,11 +7,12 @@ import (
 	"database/sql"
 	"errors"
 	"io"
+	"maps"
 	"net"
 	"net/http"
-	"net/http/httputil"
 	"os/exec"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -75,6 +76,7 @@ func (rt *router) handle(w http.ResponseWriter, r *http.Request, term *election.
 	ctx, cancel := term.Context(r.Context()) // canceled when the term ends
 	defer cancel()
 	r.Header.Del("To-Leader")
+	r.Header.Del("Expect")
 	rt.next.ServeHTTP(w, r.WithContext(httpfence.NewContext(ctx, term.Name(), term.Token())))
 }
 
@@ -104,30 +106,52 @@ func (rt *router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	http.Error(w, "no leader at the moment", http.StatusServiceUnavailable)
 }
 
-// If a reused connection broke, nobody could tell whether the leader had got the request.
-var transport = &http.Transport{DisableKeepAlives: true, DialContext: (&net.Dialer{Timeout: 2 * time.Second}).DialContext}
-
 // forward returns false, and writes no response, if the request has certainly not been handled.
 func forward(w http.ResponseWriter, r *http.Request, address string) (answered bool) {
-	answered = true
-	proxy := httputil.ReverseProxy{Transport: transport, Rewrite: func(p *httputil.ProxyRequest) {
-		p.Out.URL.Scheme, p.Out.URL.Host = "http", address
-		p.Out.Header.Set("To-Leader", "true")
-	}, ModifyResponse: func(resp *http.Response) error {
-		if resp.Header.Get("Not-Leader") != "" {
-			return election.ErrNoLeader
+	body := &watchedBody{ReadCloser: r.Body}
+	out := r.Clone(r.Context())
+	out.Body = body
+	out.URL.Scheme, out.URL.Host = "http", address
+	out.Header.Set("To-Leader", "true")
+	out.Header.Set("Expect", "100-continue")
+	out.TransferEncoding = []string{"chunked"} // so that the receiver must ask even for an empty body
+	resp, err := transport.RoundTrip(out)
+	if err != nil {
+		if body.wasSent.Load() {
+			http.Error(w, "the leader may have handled the request", http.StatusBadGateway)
 		}
-		return nil
-	}, ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
-		netErr, ok := errors.AsType[*net.OpError](err)
-		if errors.Is(err, election.ErrNoLeader) || ok && netErr.Op == "dial" {
-			answered = false
-			return
-		}
-		http.Error(w, "the leader may have handled the request", http.StatusBadGateway)
-	}}
-	proxy.ServeHTTP(w, r)
-	return answered
+		return body.wasSent.Load()
+	}
+	defer resp.Body.Close()
+	if resp.Header.Get("Not-Leader") != "" {
+		return false
+	}
+	relay(w, resp)
+	return true
+}
+
+var transport = &http.Transport{
+	DialContext:           (&net.Dialer{Timeout: 2 * time.Second}).DialContext,
+	DisableKeepAlives:     true,            // only a new connection shows quickly that a machine is dead
+	ExpectContinueTimeout: 2 * time.Second, // the body waits until the receiver asks for it
+}
+
+type watchedBody struct {
+	io.ReadCloser
+	wasSent atomic.Bool
+}
+
+func (b *watchedBody) Read(p []byte) (int, error) {
+	b.wasSent.Store(true)
+	return b.ReadCloser.Read(p)
+}
+
+func relay(w http.ResponseWriter, resp *http.Response) {
+	maps.Copy(w.Header(), resp.Header)
+	w.WriteHeader(resp.StatusCode)
+	if _, err := io.Copy(w, resp.Body); err != nil {
+		panic(http.ErrAbortHandler) // the client must not take a part for the whole response
+	}
 }
 
 type invoiceArgs struct {

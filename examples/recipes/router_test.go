@@ -166,6 +166,31 @@ func TestRouterWaitsWhileTheLeaderWindsDown(t *testing.T) {
 	}
 }
 
+// A server that shuts down drops a connection that it has just accepted, even if the request has arrived.
+func TestRouterRepeatsARequestThatTheLeaderDropped(t *testing.T) {
+	for name, body := range map[string]string{"with a body": "order", "without a body": ""} {
+		t.Run(name, func(t *testing.T) {
+			withSite(t, func(t *testing.T, s *site) {
+				term := s.campaign(1)
+				leader := s.exporterRouter(1, echo(1))
+				leader.add(term)
+				var hasDropped atomic.Bool
+				s.serve(1, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					if !hasDropped.Swap(true) {
+						conn, _, err := http.NewResponseController(w).Hijack()
+						assert.NoError(t, err)
+						conn.Close()
+						return
+					}
+					leader.ServeHTTP(w, r)
+				}))
+				answer := post(s.exporterRouter(2, echo(2)), "/", body)
+				require.Equal(t, fmt.Sprintf("pod 1, exporter, token %s: %s", term.Token(), body), answer.Body.String())
+			})
+		})
+	}
+}
+
 func TestRouterRepeatsNoRequestThatWasHandled(t *testing.T) {
 	for name, tc := range map[string]struct {
 		respond func(http.ResponseWriter)
@@ -187,6 +212,11 @@ func TestRouterRepeatsNoRequestThatWasHandled(t *testing.T) {
 				require.Equal(t, tc.want, post(entry, "/", "order").Code)
 				require.Equal(t, http.StatusBadRequest, post(entry, "/", strings.Repeat("x", 1<<20+1)).Code)
 				require.EqualValues(t, 1, calls.Load())
+
+				w := httptest.NewRecorder()
+				entry.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
+				require.Equal(t, tc.want, w.Code)
+				require.EqualValues(t, 2, calls.Load(), "a request without a body")
 			})
 		})
 	}
