@@ -102,21 +102,36 @@ func (l *spreadLoop) run(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// watch keeps the view up to date, and returns why the watch has ended.
+// watch keeps the view up to date. It returns when ctx ends, or with an error that a retry cannot fix.
 func (l *spreadLoop) watch(ctx context.Context) error {
-	for e, err := range l.node.Watch(ctx, l.prefix) {
-		if err != nil {
-			return err
+	var warning standingWarning
+	defer warning.clear()
+	for {
+		for e, err := range l.node.Watch(ctx, l.prefix) {
+			if err != nil && (ctx.Err() != nil || !quorumlock.Retryable(err)) {
+				return err
+			}
+			warning.set(l.spreadCall, "cannot watch its locks, so this process takes no keys", err)
+			if err != nil {
+				e.Kind = quorumlock.EventMissed // the next watch starts with a snapshot
+			}
+			l.apply(&e)
 		}
-		l.viewMu.Lock()
-		l.view.Apply(&e, time.Now())
-		concernsPlan := l.view.Concerns(&e, l.lister.current())
-		l.viewMu.Unlock()
-		if concernsPlan {
-			l.wake()
+		select { // if ctx has ended or the node has stopped, the next watch says so
+		case <-time.After(defaultMaxBackoff):
+		case <-lifetimeOf(l.node).Done():
+		case <-ctx.Done():
 		}
 	}
-	return quorumlock.ErrClosed // a watch always ends with an error
+}
+
+func (l *spreadLoop) apply(e *quorumlock.Event) {
+	l.viewMu.Lock()
+	defer l.viewMu.Unlock()
+	l.view.Apply(e, time.Now())
+	if l.view.Concerns(e, l.lister.current()) {
+		l.wake()
+	}
 }
 
 // followHealth keeps healthErr up to date until ctx ends. One check serves all keys.

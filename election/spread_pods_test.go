@@ -3,6 +3,7 @@ package election_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -218,6 +219,30 @@ func TestSpreadWithSeveralGroupsAndClients(t *testing.T) {
 		f.requireAfter(5*time.Second, 10, 10, 10, 10)
 		f.cancel(1, 2)
 		require.Equal(t, 20, f.requireAfter(time.Second, 20, 20).moves())
+	})
+}
+
+func TestSpreadWaitsForRoomToWatch(t *testing.T) {
+	withFleet(t, threeReplicas, func(t *testing.T, f *fleet) {
+		client, err := f.Client(t.Context(), quorumlock.Options{SessionTTL: 10 * time.Second, Logger: discard})
+		require.NoError(t, err)
+		watching, stopWatching := context.WithCancel(t.Context())
+		defer stopWatching()
+		for range 1100 { // more than a replica serves for one client
+			go func() {
+				for range client.Watch(watching, "other/") {
+				}
+			}()
+		}
+		time.Sleep(time.Second)
+		f.start(func(ctx context.Context, id uint64) error {
+			return election.Spread(ctx, client.Node, tenants, listOf("a", "b"), f.lead(id))
+		}, 100)
+		f.requireAfter(5*time.Second, 0)
+		require.Contains(t, fmt.Sprint(client.Status().Warnings), "cannot watch")
+		stopWatching()
+		f.requireAfter(5*time.Second, 2)
+		require.Empty(t, client.Status().Warnings)
 	})
 }
 

@@ -87,7 +87,8 @@ func TestOnAClient(t *testing.T) {
 	s := newService(t)
 	for name, test := range map[string]func(*testing.T, *service){
 		"election": testElection, "spread": testSpread, "gocron": testGocron, "robfigcron": testRobfigcron, "asynq": testAsynq,
-		"metrics": testMetrics, "tracing": testTracing, "quorumlock run": testRun,
+		"spread after resuming": testSpreadAfterResuming,
+		"metrics":               testMetrics, "tracing": testTracing, "quorumlock run": testRun,
 	} {
 		t.Run(name, func(t *testing.T) {
 			test(t, s)

@@ -11,9 +11,45 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/remote"
 	"github.com/quorumlock/quorumlock/sessions"
 )
+
+// No function runs for the keys that a client has resumed from its former process, so its spread must free them.
+func testSpreadAfterResuming(t *testing.T, s *service) {
+	connect := func() *quorumlock.Node {
+		client, err := remote.Connect(soon(t), remote.Options{Replicas: s.urls, SessionTTL: patience, Identity: []byte("the identity of a client that spreads keys")})
+		require.NoError(t, err)
+		t.Cleanup(func() { _ = client.Close() })
+		return client
+	}
+	list := func(context.Context) ([]string, error) { return []string{"a"}, nil }
+	lead := func(client *quorumlock.Node) (over chan error) {
+		began := make(chan struct{})
+		over = make(chan error, 1)
+		go func() {
+			over <- election.Spread(t.Context(), client, "resumed/", list, func(ctx context.Context, _ string, _ *election.Term) error {
+				close(began)
+				<-ctx.Done()
+				return nil
+			})
+		}()
+		receive(t, began)
+		return over
+	}
+	former := connect()
+	over := lead(former)
+	require.NoError(t, former.Detach(soon(t)))
+	require.ErrorIs(t, <-over, quorumlock.ErrClosed)
+
+	next := connect()
+	require.Len(t, next.Resumed(), 2)
+	over = lead(next)
+	require.NoError(t, next.Close())
+	require.ErrorIs(t, <-over, quorumlock.ErrClosed)
+}
 
 // Two clients share the keys. When one stops, the other runs them all.
 func testSpread(t *testing.T, s *service) {
