@@ -12,6 +12,7 @@ import (
 	internalnode "github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/spread"
 )
 
@@ -114,7 +115,7 @@ type spreadCall struct {
 }
 
 // wake asks for a new plan.
-func (s *spreadCall) wake() { signal(s.changed) }
+func (s *spreadCall) wake() { proc.Signal(s.changed) }
 
 // warn adds a warning to the node's Status until remove is called.
 func (s *spreadCall) warn(problem string, err error) (remove func()) {
@@ -123,12 +124,4 @@ func (s *spreadCall) warn(problem string, err error) (remove func()) {
 
 func (s *spreadCall) updateStats(update func(*quorumlock.SpreadStats)) {
 	impl(s.node).SpreadStats().Update(s.prefix, update)
-}
-
-// signal fills a channel of capacity 1, unless it is full.
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/spread"
 )
 
@@ -39,7 +40,7 @@ func (m *membership) session() *quorumlock.Session {
 // publish sets the report, which run sends in the background.
 func (m *membership) publish(report string) {
 	m.report.Store(&report)
-	signal(m.reportChanged)
+	proc.Signal(m.reportChanged)
 }
 
 // run joins the spread once there is a report, and joins again after each loss. It returns when ctx ends, or with an error
