@@ -254,7 +254,7 @@ type ElectionStats = locktype.ElectionStats
 
 // SpreadStats describe this process's part in a spread (election.Spread).
 //
-// Keys is the length of this process's list. Leading counts the keys whose lock it holds, and Failing counts those whose
+// Keys counts the keys that this process would run. Leading counts the keys whose lock it holds, and Failing counts those whose
 // function keeps failing. Leaderless counts the listed keys that no process holds. ListFailing reports that the list cannot
 // be read. Failures counts the terms that were lost or have failed. [locktype.SpreadStats] has the declaration.
 type SpreadStats = locktype.SpreadStats

@@ -31,6 +31,7 @@ type config struct {
 	preferNewest bool
 	retry        bool
 	maxBackoff   time.Duration // the longest delay before the next campaign
+	givenBackoff time.Duration // the argument of Retry
 
 	// The options of Cron. A pointer is nil if its option was not given.
 	atLeastOnce      bool
@@ -103,8 +104,8 @@ func Grace(grace time.Duration) Option { return func(c *config) { c.grace = grac
 // the session is alive. If that is worse than a crash, the callback may exit the process.
 func OnIgnored(callback func(term *Term)) Option { return func(c *config) { c.onStuck = callback } }
 
-// Watchdog returns an option for any number of Run calls, and a check for the process's liveness probe, such as the
-// HTTP handler Live of this module's package app. The check returns an error while a lead function is still running
+// Watchdog returns an option for any number of calls of Run or Spread, and a check for the process's liveness probe, such
+// as the HTTP handler Live of this module's package app. The check returns an error while a lead function is still running
 // beyond its Grace period. Usually such a function is either hung, which keeps other replicas from leading, or is still
 // doing the work of a former leader. A restart fixes both.
 func Watchdog() (opt Option, check func() error) {
@@ -139,14 +140,19 @@ func PreferNewest() Option { return func(c *config) { c.preferNewest = true } }
 
 // Retry makes Run campaign again when the lead function returns an error, instead of returning the error. The delay
 // before the next campaign doubles with each error, up to maxBackoff, and is reset by a term that lasts longer than
-// maxBackoff. Meanwhile Node.Status has a warning. Services should set this option: see the package comment.
+// maxBackoff. Meanwhile Node.Status has a warning. Services should set this option: see the package comment. Spread
+// always retries, and takes only maxBackoff from this option.
 func Retry(maxBackoff time.Duration) Option {
-	return func(c *config) { c.retry, c.maxBackoff = true, max(maxBackoff, minBackoff) }
+	return func(c *config) {
+		c.retry = true
+		c.givenBackoff = maxBackoff
+		c.maxBackoff = max(maxBackoff, minBackoff)
+	}
 }
 
 var (
 	// ErrStop can be returned by the function passed to Run to stop campaigning. Run then gives up the leadership and
-	// returns nil.
+	// returns nil. In a Spread, the process stops campaigning for that one key.
 	ErrStop = errors.New("election: stop")
 	// ErrNoLeader is returned by LeaderOf when there is no leader.
 	ErrNoLeader = errors.New("election: no leader")

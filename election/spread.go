@@ -37,7 +37,7 @@ const (
 //
 // The result of lead affects only its own key:
 //
-//   - nil: lead is called again, in a new term.
+//   - nil: lead is called again, in a new term. If lead has returned within 100 ms, that counts as an error.
 //   - an error or a panic: the same, after a backoff that grows to about 30 s (see [Retry]). The key stays in this process
 //     meanwhile, so use [Health] to take all keys away from a process that cannot work.
 //   - ErrStop: this process leaves the key to the others, for as long as the key stays in its list.
@@ -100,6 +100,8 @@ func (c *config) checkForSpread() error {
 		return check.Invalid("option", "MaxAttempts", "is for Cron")
 	case c.listInterval != nil && *c.listInterval < time.Millisecond: // a number without its unit
 		return check.Invalid("option", fmt.Sprintf("ListEvery(%v)", *c.listInterval), "must be at least a millisecond, such as 10*time.Second")
+	case c.givenBackoff > 0 && c.givenBackoff < time.Millisecond:
+		return check.Invalid("option", fmt.Sprintf("Retry(%v)", c.givenBackoff), "must be 0 or at least a millisecond, such as 30*time.Second")
 	case len(c.value) > quorumlock.MaxValueLen || !utf8.ValidString(c.value):
 		return check.InvalidValue(c.value)
 	}

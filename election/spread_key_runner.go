@@ -15,11 +15,15 @@ import (
 const (
 	// recoveredAfter is how long a term must last before its key no longer counts as failing.
 	recoveredAfter = 10 * time.Second
+	// A function that returns nil sooner than shortestTerm has probably left its work to a goroutine, which no lock protects.
+	shortestTerm = 100 * time.Millisecond
 	// After a refused claim, a member does not request the key again for a while. A lost race needs only the time in which the
 	// view catches up. Other refusals, such as by a quota, are likely to last.
 	pauseAfterRace    = 250 * time.Millisecond
 	pauseAfterRefusal = 10 * time.Second
 )
+
+var errReturnedAtOnce = errors.New("it has returned nil at once, but must run until its context is canceled")
 
 // A keyRunner requests the lock of one key, and then runs one term after another until the member gives the key up.
 type keyRunner struct {
@@ -114,8 +118,12 @@ func (r *keyRunner) holdForOneTerm(hold *quorumlock.Hold, delays *backoff.Expone
 	start := time.Now()
 	termErr, err := r.lead(t)
 	if errors.Is(err, ErrStop) {
+		r.set.log.Info("leaving a key to the other processes, because its function has returned ErrStop", "key", r.Key)
 		r.set.stop(r.Key)
 		return false
+	}
+	if returnedByItself := err == nil && termErr == nil; returnedByItself && time.Since(start) < shortestTerm {
+		err = errReturnedAtOnce
 	}
 	failed := r.reportOutcome(termErr, err)
 	select {

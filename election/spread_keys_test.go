@@ -219,6 +219,7 @@ func TestSpreadComesToRestWithDifferentLists(t *testing.T) {
 func TestSpreadRetriesAFailingKeyAlone(t *testing.T) {
 	for name, fail := range map[string]func() error{
 		"the tenant is locked": func() error { return errors.New("the tenant is locked") },
+		"returned nil at once": func() error { return nil },
 		"panic: nil map":       func() error { panic("nil map") },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -327,6 +328,19 @@ func TestSpreadIgnoresOtherLocksUnderItsPrefix(t *testing.T) {
 	})
 }
 
+func TestTwoSpreadsOnOneNodeAddUp(t *testing.T) {
+	withFleet(t, threeReplicas, func(t *testing.T, f *fleet) {
+		f.start(func(ctx context.Context, id uint64) error {
+			return election.Spread(ctx, f.Node(1), tenants, listOf(numbered(0, 6)...), f.lead(id))
+		}, 101, 102)
+		f.requireAfter(5*time.Second, 3, 3)
+		require.Equal(t, quorumlock.SpreadStats{Keys: 6, Leading: 6}, f.stats(1))
+		f.cancel(101)
+		f.requireAfter(time.Second, 6)
+		require.Equal(t, quorumlock.SpreadStats{Keys: 6, Leading: 6}, f.stats(1))
+	})
+}
+
 func TestIdleSpreadWritesNothing(t *testing.T) {
 	withFleet(t, threeInstances, func(t *testing.T, f *fleet) {
 		entries := func() uint64 {
@@ -379,6 +393,7 @@ func TestSpreadRejectsBadArguments(t *testing.T) {
 			"StartingDeadline":  with(election.StartingDeadline(time.Hour)),
 			"MaxAttempts":       with(election.MaxAttempts(1)),
 			"ListEvery(10ns)":   with(election.ListEvery(10)),
+			"Retry(30ns)":       with(election.Retry(30)),
 			"Value":             with(election.Value("\xff")),
 			"is for Spread":     election.Run(ctx, node, "a", func(context.Context, *election.Term) error { return nil }, election.ListEvery(time.Second)),
 		} {

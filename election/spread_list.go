@@ -108,7 +108,10 @@ func (k *keyLister) accept(keys []string) error {
 	if list == nil {
 		return problem
 	}
-	k.validWarning.set(k.spreadCall, "its list has invalid or repeated keys", problem)
+	k.validWarning.set(k.spreadCall, "the list has invalid or repeated keys", problem)
+	if list.Len() == 0 && k.current().Len() > 0 {
+		k.log.Warn("the list has become empty, so all keys stop. If a query has failed, return its error instead")
+	}
 	k.accepted = slices.Clone(keys) // the function may reuse its slice
 	k.list.Store(list)
 	k.wake()

@@ -90,8 +90,9 @@ func (l *spreadLoop) run(ctx context.Context) error {
 			l.stopCause = context.Cause(running)
 			l.stopDeadline = time.Now().Add(receiverPatience)
 		}
-		next := l.step(background, time.Now())
-		if l.stopCause != nil && l.keys.isEmpty() {
+		isFinished := l.stopCause != nil && l.keys.isEmpty()
+		next := l.step(background, time.Now()) // the last step brings the statistics up to date
+		if isFinished {
 			break
 		}
 		l.awaitChange(next)
@@ -111,7 +112,7 @@ func (l *spreadLoop) watch(ctx context.Context) error {
 			if err != nil && (ctx.Err() != nil || !quorumlock.Retryable(err)) {
 				return err
 			}
-			warning.set(l.spreadCall, "cannot watch its locks, so this process takes no keys", err)
+			warning.set(l.spreadCall, "cannot watch the locks, so this process takes no keys", err)
 			if err != nil {
 				e.Kind = quorumlock.EventMissed // the next watch starts with a snapshot
 			}
@@ -136,7 +137,7 @@ func (l *spreadLoop) apply(e *quorumlock.Event) {
 
 // followHealth keeps healthErr up to date until ctx ends. One check serves all keys.
 func (l *spreadLoop) followHealth(ctx context.Context) {
-	const problem = "its health check fails in this process, which runs no keys meanwhile"
+	const problem = "the health check fails, so this process runs no keys"
 	var warning standingWarning
 	defer warning.clear()
 	report := func(err error) (recovered func()) {

@@ -16,9 +16,10 @@ type spreadReporter struct {
 	*spreadCall
 	membership *membership
 
-	state      spread.State // of the last report
-	text       string       // the last report
-	leading    int          // as last logged
+	counted    quorumlock.SpreadStats // this member's part of the node's statistics
+	state      spread.State           // of the last report
+	text       string                 // the last report
+	leading    int                    // as last logged
 	reportedAt time.Time
 }
 
@@ -28,10 +29,12 @@ func (r *spreadReporter) report(local spread.Local, leaderless []string, keys *k
 	leading, failing := keys.summary()
 	r.updateStats(func(s *quorumlock.SpreadStats) {
 		s.Keys = local.List.Len()
-		s.Leading = leading
-		s.Failing = len(failing)
 		s.Leaderless = len(leaderless)
+		// A node may have several members with one prefix.
+		s.Leading += leading - r.counted.Leading
+		s.Failing += len(failing) - r.counted.Failing
 	})
+	r.counted = quorumlock.SpreadStats{Leading: leading, Failing: len(failing)}
 	text := spread.Report{
 		State:          local.State,
 		Keys:           local.List.Len(),

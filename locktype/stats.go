@@ -103,7 +103,7 @@ type ElectionStats struct {
 
 // SpreadStats describe this process's part in a spread. All fields except Failures are gauges.
 type SpreadStats struct {
-	Keys       int // the keys in this process's list
+	Keys       int // the keys in this process's list, except those whose function has returned election.ErrStop
 	Leading    int // the keys whose lock this process holds, including those that are failing
 	Failing    int // the keys whose function has failed in this process, and has not run for long since
 	Leaderless int // the keys in this process's list that no process has held for some seconds
