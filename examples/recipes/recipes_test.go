@@ -10,6 +10,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"os/exec"
 	"sync"
 	"sync/atomic"
@@ -86,41 +87,50 @@ func (rt *router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "the body is incomplete or too large", http.StatusBadRequest)
 		return
 	}
+	r.ContentLength = int64(len(body))
+	r.TransferEncoding = nil
 	patience, stop := context.WithTimeout(r.Context(), 15*time.Second)
 	defer stop()
-	for name := rt.name(r); patience.Err() == nil; time.Sleep(100 * time.Millisecond) {
+	for ; patience.Err() == nil; time.Sleep(100 * time.Millisecond) {
 		r.Body = io.NopCloser(bytes.NewReader(body))
-		if term, ok := rt.terms.Load(name); ok && term.(*election.Term).Err() == nil {
-			rt.handle(w, r, term.(*election.Term))
-			return
-		}
-		if r.Header.Get("To-Leader") != "" { // a second hop could be a loop, so the sender tries again
-			w.Header().Set("Not-Leader", "true")
-			break
-		}
-		leader, err := election.LeaderOf(patience, rt.node, name)
-		if err == nil && forward(w, r, leader.Value) {
+		if rt.try(patience, w, r) {
 			return
 		}
 	}
 	http.Error(w, "no leader at the moment", http.StatusServiceUnavailable)
 }
 
+func (rt *router) try(ctx context.Context, w http.ResponseWriter, r *http.Request) (answered bool) {
+	name := rt.name(r)
+	if term, ok := rt.terms.Load(name); ok && term.(*election.Term).Err() == nil {
+		rt.handle(w, r, term.(*election.Term))
+		return true
+	}
+	if r.Header.Get("To-Leader") != "" { // a second hop could be a loop, so the sender tries again
+		w.Header().Set("Not-Leader", "true")
+		w.WriteHeader(http.StatusServiceUnavailable)
+		return true
+	}
+	leader, err := election.LeaderOf(ctx, rt.node, name)
+	return err == nil && forward(w, r, leader.Value)
+}
+
 // forward returns false, and writes no response, if the request has certainly not been handled.
 func forward(w http.ResponseWriter, r *http.Request, address string) (answered bool) {
-	body := &watchedBody{ReadCloser: r.Body}
-	out := r.Clone(r.Context())
+	body := &heldBody{ReadCloser: r.Body}
+	out := r.Clone(httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{Got100Continue: body.release}))
 	out.Body = body
+	out.ProtoMajor, out.ProtoMinor = 1, 1
 	out.URL.Scheme, out.URL.Host = "http", address
 	out.Header.Set("To-Leader", "true")
 	out.Header.Set("Expect", "100-continue")
 	out.TransferEncoding = []string{"chunked"} // so that the receiver must ask even for an empty body
 	resp, err := transport.RoundTrip(out)
 	if err != nil {
-		if body.wasSent.Load() {
+		if body.isReleased.Load() {
 			http.Error(w, "the leader may have handled the request", http.StatusBadGateway)
 		}
-		return body.wasSent.Load()
+		return body.isReleased.Load()
 	}
 	defer resp.Body.Close()
 	if resp.Header.Get("Not-Leader") != "" {
@@ -130,20 +140,25 @@ func forward(w http.ResponseWriter, r *http.Request, address string) (answered b
 	return true
 }
 
+// A heldBody is sent only once the receiver has asked for it.
+type heldBody struct {
+	io.ReadCloser
+	isReleased atomic.Bool
+}
+
+func (b *heldBody) release() { b.isReleased.Store(true) }
+
+func (b *heldBody) Read(p []byte) (int, error) {
+	if !b.isReleased.Load() {
+		return 0, errors.New("the receiver does not respond")
+	}
+	return b.ReadCloser.Read(p)
+}
+
 var transport = &http.Transport{
 	DialContext:           (&net.Dialer{Timeout: 2 * time.Second}).DialContext,
 	DisableKeepAlives:     true,            // only a new connection shows quickly that a machine is dead
-	ExpectContinueTimeout: 2 * time.Second, // the body waits until the receiver asks for it
-}
-
-type watchedBody struct {
-	io.ReadCloser
-	wasSent atomic.Bool
-}
-
-func (b *watchedBody) Read(p []byte) (int, error) {
-	b.wasSent.Store(true)
-	return b.ReadCloser.Read(p)
+	ExpectContinueTimeout: 2 * time.Second, // then the receiver counts as frozen
 }
 
 func relay(w http.ResponseWriter, resp *http.Response) {

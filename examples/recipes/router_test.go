@@ -191,6 +191,21 @@ func TestRouterRepeatsARequestThatTheLeaderDropped(t *testing.T) {
 	}
 }
 
+// The kernel of a frozen process still accepts connections.
+func TestRouterLeavesAFrozenLeader(t *testing.T) {
+	withSite(t, func(t *testing.T, s *site) {
+		s.campaign(1)
+		s.serve(1, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-t.Context().Done() }))
+		require.NoError(t, s.Crash(1))
+		next := s.exporterRouter(2, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.ContentLength) }))
+		s.serve(2, next)
+		answer := make(chan string)
+		go func() { answer <- post(s.exporterRouter(3, echo(3)), "/", "order").Body.String() }()
+		next.add(s.campaign(2))
+		require.Equal(t, "5", <-answer)
+	})
+}
+
 func TestRouterRepeatsNoRequestThatWasHandled(t *testing.T) {
 	for name, tc := range map[string]struct {
 		respond func(http.ResponseWriter)
