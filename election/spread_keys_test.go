@@ -58,7 +58,7 @@ func TestSpreadFollowsItsList(t *testing.T) {
 
 		kept := f.keysOf(1)[:6]
 		list.set(listOf(kept...))
-		require.Equal(t, 4, f.requireAfter(25*time.Second, 2, 2, 2).moves())
+		require.Equal(t, 4, f.requireAfter(35*time.Second, 2, 2, 2).moves())
 		require.Equal(t, append([]string{"#spread"}, kept...), f.lockNames())
 		require.Equal(t, quorumlock.SpreadStats{Keys: 6, Leading: 2}, f.stats(1))
 		require.Empty(t, f.Node(1).Stats().Elections)

@@ -17,6 +17,8 @@ const (
 	// A plan waits for further events, since a stopping or dead member causes many. The wait grows with the cost of a plan.
 	minPlanDelay    = 10 * time.Millisecond
 	planDelayPerKey = time.Microsecond
+	// eventualPlanDelay is the wait after an event that is not urgent.
+	eventualPlanDelay = time.Second
 	// receiverPatience is how long the terms of a stopping member wait for their receivers.
 	receiverPatience = time.Second
 )
@@ -32,13 +34,12 @@ var (
 type spreadLoop struct {
 	*spreadCall
 	lister     *keyLister
+	watch      *spreadWatch
 	membership *membership
 	keys       *keySet
 	reporter   *spreadReporter
 	planner    spread.Planner
 
-	viewMu    sync.Mutex
-	view      *spread.View
 	healthErr atomic.Pointer[error] // nil while the process is healthy
 
 	session        *quorumlock.Session // of the last plan; nil while the process is not a member
@@ -53,8 +54,8 @@ func newSpreadLoop(call *spreadCall, keys func(context.Context) ([]string, error
 		lister:     &keyLister{spreadCall: call, keys: keys},
 		membership: newMembership(call),
 		keys:       newKeySet(call, lead),
-		view:       spread.NewView(call.prefix),
 	}
+	l.watch = newSpreadWatch(call, l.lister)
 	l.reporter = &spreadReporter{spreadCall: call, membership: l.membership}
 	if call.health.check != nil {
 		l.healthErr.Store(&ErrUnhealthy) // until the first check has passed
@@ -73,7 +74,7 @@ func (l *spreadLoop) run(ctx context.Context) error {
 		stop(err)
 	}
 	var inputs sync.WaitGroup
-	inputs.Go(func() { fail(l.watch(background)) })
+	inputs.Go(func() { fail(l.watch.run(background)) })
 	inputs.Go(func() { fail(l.membership.run(background)) })
 	inputs.Go(func() { l.lister.run(running) })
 	inputs.Go(func() { l.followHealth(running) })
@@ -101,38 +102,6 @@ func (l *spreadLoop) run(ctx context.Context) error {
 		return errors.Join(*err, ctx.Err())
 	}
 	return ctx.Err()
-}
-
-// watch keeps the view up to date. It returns when ctx ends, or with an error that a retry cannot fix.
-func (l *spreadLoop) watch(ctx context.Context) error {
-	var warning standingWarning
-	defer warning.clear()
-	for {
-		for e, err := range l.node.Watch(ctx, l.prefix) {
-			if err != nil && (ctx.Err() != nil || !quorumlock.Retryable(err)) {
-				return err
-			}
-			warning.set(l.spreadCall, "cannot watch the locks, so this process takes no keys", err)
-			if err != nil {
-				e.Kind = quorumlock.EventMissed // the next watch starts with a snapshot
-			}
-			l.apply(&e)
-		}
-		select { // if ctx has ended or the node has stopped, the next watch says so
-		case <-time.After(defaultMaxBackoff):
-		case <-lifetimeOf(l.node).Done():
-		case <-ctx.Done():
-		}
-	}
-}
-
-func (l *spreadLoop) apply(e *quorumlock.Event) {
-	l.viewMu.Lock()
-	defer l.viewMu.Unlock()
-	l.view.Apply(e, time.Now())
-	if l.view.Concerns(e, l.lister.current()) {
-		l.wake()
-	}
 }
 
 // followHealth keeps healthErr up to date until ctx ends. One check serves all keys.
@@ -173,6 +142,12 @@ func (l *spreadLoop) awaitChange(next time.Time) {
 	select {
 	case <-l.changed:
 	case <-timeout:
+	case <-l.watch.loadsChanged:
+		select {
+		case <-l.changed:
+		case <-timeout:
+		case <-time.After(eventualPlanDelay):
+		}
 	}
 	_ = sleep(lifetimeOf(l.node), l.planDelay())
 	select {
@@ -226,7 +201,7 @@ func (l *spreadLoop) localState(now time.Time) (local spread.Local, established 
 		local.State = spread.Stopping
 	case healthErr != nil:
 		local.State = spread.Unhealthy
-	case local.List == nil:
+	case local.List == nil, l.watch.isRefused.Load():
 		local.State = spread.NoList
 	default:
 		local.State, established = l.seniority(now)
@@ -257,13 +232,11 @@ func (l *spreadLoop) seniority(now time.Time) (state spread.State, until time.Ti
 
 // plan returns an empty plan while the view is incomplete.
 func (l *spreadLoop) plan(local spread.Local, now time.Time) (plan spread.Plan, isSynced bool) {
-	l.viewMu.Lock()
-	defer l.viewMu.Unlock()
-	if !l.view.Synced() {
-		return spread.Plan{}, false
-	}
-	local.Claims, local.Busy = l.keys.claims(l.session, func(key string) bool { return l.view.Holds(local.Session, key) })
-	return l.planner.Plan(l.view, local, now), true
+	isSynced = l.watch.read(local.Session, func(view *spread.View) {
+		local.Claims, local.Busy = l.keys.claims(l.session, func(key string) bool { return view.Holds(local.Session, key) })
+		plan = l.planner.Plan(view, local, now)
+	})
+	return plan, isSynced
 }
 
 // earliest returns the earlier of two times, where the zero time means never.

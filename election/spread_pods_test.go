@@ -151,11 +151,39 @@ func TestSpreadGivesNoRunningKeyToAPodInACrashLoop(t *testing.T) {
 
 		f.add(main)
 		live(40 * time.Second)
-		require.Equal(t, 15, f.requireAfter(5*time.Second, 0, 15, 15, 15, 15).moves(), "the crash loop does not hold up the balance")
+		f.requireAfter(5*time.Second, 0, 15, 15, 15, 15) // the crash loop does not hold up the balance
 
 		f.stop(1)
 		require.Equal(t, 15, f.requireAfter(time.Second, 0, 20, 20, 20).moves())
 		require.Equal(t, 15, f.requireAfter(54*time.Second, 15, 15, 15, 15).moves(), "the pod has recovered")
+	})
+}
+
+// A process that starts empty cannot know that it is in a crash loop, and each of its sessions stays a member for the TTL.
+func TestSpreadGivesNoFreeKeyToAPodThatKeepsStartingEmpty(t *testing.T) {
+	withFleet(t, threeInstances, func(t *testing.T, f *fleet) {
+		main := f.spreadOf(30)
+		f.startAll(main)
+		for range 10 {
+			f.kill(3)
+			require.NoError(t, f.Restart(3))
+			f.start(main, 3)
+			time.Sleep(2 * time.Second)
+			require.Empty(t, f.keysOf(3))
+		}
+		require.Equal(t, []int{0, 15, 15}, f.loads())
+	})
+}
+
+func TestSpreadGivesTheKeysOfADeadPodToThoseThatHaveJustJoined(t *testing.T) {
+	withFleet(t, threeInstances, func(t *testing.T, f *fleet) {
+		main := f.spreadOf(30)
+		f.startAll(main)
+		f.add(main)
+		f.add(main)
+		time.Sleep(4 * time.Second)
+		f.kill(1)
+		f.requireAfter(15*time.Second, 5, 5, 10, 10)
 	})
 }
 
@@ -236,12 +264,13 @@ func TestSpreadWaitsForRoomToWatch(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		f.start(func(ctx context.Context, id uint64) error {
-			return election.Spread(ctx, client.Node, tenants, listOf("a", "b"), f.lead(id))
+			return election.Spread(ctx, client.Node, tenants, listOf(numbered(0, 6)...), f.lead(id))
 		}, 100)
-		f.requireAfter(5*time.Second, 0)
+		f.start(f.spreadOf(6), 1, 2)
+		f.requireAfter(2*time.Second, 0, 3, 3)
 		require.Contains(t, fmt.Sprint(client.Status().Warnings), "cannot watch")
 		stopWatching()
-		f.requireAfter(5*time.Second, 2)
+		f.requireAfter(35*time.Second, 2, 2, 2)
 		require.Empty(t, client.Status().Warnings)
 	})
 }

@@ -10,8 +10,8 @@ import (
 const (
 	// balanceTime is for how long the members must stay the same, and locks must work, before the balance is due.
 	balanceTime = time.Minute
-	// moveTime is how long members may take to move keys: they first watch an imbalance for 10 s.
-	moveTime = 15 * time.Second
+	// moveTime is how long members may take to move keys: they first watch an imbalance for 20 s.
+	moveTime = 25 * time.Second
 	// newListTime is how long members may take to read a changed list, and to restore the balance.
 	newListTime = listInterval + moveTime
 )

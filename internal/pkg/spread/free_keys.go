@@ -80,10 +80,10 @@ func (f *freeKeys) place(r *round, free []string, lastJoin time.Time) {
 	r.takeFree(overdue, window/takeoverShare-underWay)
 }
 
-// receiversOfFreeKeys prefers the members that are the least likely to crash, but does not let a few of them take all keys.
+// receiversOfFreeKeys prefers the members that are the least likely to crash. A member that has just died also stays New
+// until its session expires.
 func receiversOfFreeKeys(members []*load) []*load {
-	established := inState(members, Established)
-	if len(established) > 0 && len(established) >= len(inState(members, New)) {
+	if established := inState(members, Established); len(established) > 0 {
 		return established
 	}
 	return willingReceivers(members)

@@ -11,11 +11,11 @@ import (
 const (
 	// NewFor and RestartedFor are how long a member is New or Restarted, before it is Established. With imbalancePatience,
 	// both leave every member time to get its share within a minute.
-	NewFor       = 20 * time.Second
-	RestartedFor = 40 * time.Second
+	NewFor       = 10 * time.Second
+	RestartedFor = 30 * time.Second
 	// imbalancePatience is how long the established members must have been out of balance before a running key moves. So
 	// members that join together get their keys in one step, and the functions of removed keys have time to return.
-	imbalancePatience = 10 * time.Second
+	imbalancePatience = 20 * time.Second
 	// departurePatience is how long no running key moves after a member with keys has left. It is longer than a step of a
 	// rolling update, whose remaining steps restore the balance without further moves.
 	departurePatience = 30 * time.Second

@@ -202,7 +202,7 @@ func TestFreeKeysGoToTheMembersLeastLikelyToCrash(t *testing.T) {
 		}
 	}
 	w.join(New, list)
-	require.Len(t, w.plan(w.members[3]).Take, 2, "one established member does not take all keys beside two new members")
+	require.Len(t, w.plan(w.members[3]).Take, 6, "the new members may be the sessions of one process in a crash loop")
 }
 
 func TestTheShareOfADeadMemberIsDividedAmongTheOthers(t *testing.T) {
@@ -277,6 +277,32 @@ func TestASlowClaimDoesNotMoveAKeyTwice(t *testing.T) {
 
 	w.now = w.plan(winner).Next
 	require.Equal(t, []string{"a"}, w.plan(winner).GiveUp, "the waiter has not withdrawn, so it means this holder")
+}
+
+func TestOnlyEventsThatNeedAnAnswerAreUrgent(t *testing.T) {
+	w, list := newWorld(), listOf(t, []string{"a", "b"})
+	self, holder, waiter := w.join(Established, list).Session, w.join(Established, list).Session, w.join(Established, list).Session
+	stranger := sessions.ID{Replica: 99}
+	for i, step := range []struct {
+		kind    locktype.EventKind
+		key     string
+		session sessions.ID
+		want    Urgency
+	}{
+		{locktype.EventGranted, "unlisted", stranger, Irrelevant},
+		{locktype.EventGranted, "a", holder, Eventual},
+		{locktype.EventQueued, "a", waiter, Eventual},
+		{locktype.EventReleased, "a", holder, Eventual},
+		{locktype.EventGranted, "a", waiter, Eventual},
+		{locktype.EventLost, "a", waiter, Urgent},
+		{locktype.EventGranted, "b", self, Urgent},
+		{locktype.EventQueued, "b", waiter, Urgent},
+		{locktype.EventLost, LockSuffix, holder, Urgent},
+	} {
+		w.apply(step.kind, step.key, step.session, "")
+		e := locktype.Event{Kind: step.kind, Name: prefix + step.key, Session: step.session}
+		require.Equal(t, step.want, w.view.UrgencyOf(&e, self, list), "step %d", i)
+	}
 }
 
 func TestReportFitsIntoAValue(t *testing.T) {

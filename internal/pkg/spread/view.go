@@ -62,15 +62,34 @@ func (v *View) Holds(session sessions.ID, key string) bool {
 	return l != nil && l.holder() == session
 }
 
-// Concerns reports whether an event can change the plan of a member with this list. Other programs may use other locks
-// under the same prefix at a high rate.
-func (v *View) Concerns(e *locktype.Event, list *List) bool {
+// An Urgency says how soon a member must plan again after an event. A plan takes time for each key, and most events are only
+// other members carrying out their part of the last plan.
+type Urgency int
+
+// The urgencies of an event.
+const (
+	Irrelevant Urgency = iota // another program uses a lock under the same prefix
+	Eventual                  // a load has changed
+	Urgent                    // a key may be waiting for this member
+)
+
+// UrgencyOf returns the urgency of an event that was just applied, for the member with this session and list.
+func (v *View) UrgencyOf(e *locktype.Event, self sessions.ID, list *List) Urgency {
 	key, isAboutOneLock := strings.CutPrefix(e.Name, v.prefix)
 	if !isAboutOneLock || key == LockSuffix {
-		return true
+		return Urgent
 	}
-	isMember := slices.ContainsFunc(v.members, func(m member) bool { return m.session == e.Session })
-	return isMember || list.Has(key)
+	l := v.locks[key]
+	isFree := l == nil
+	switch {
+	case isFree && list.Has(key):
+		return Urgent
+	case !isFree && (l.holder() == self || l.successor() == self):
+		return Urgent
+	case slices.ContainsFunc(v.members, func(m member) bool { return m.session == e.Session }), list.Has(key):
+		return Eventual
+	}
+	return Irrelevant
 }
 
 // Apply updates the view from an event of the watch.

@@ -1,0 +1,77 @@
+package election
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/pkg/spread"
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+// A spreadWatch keeps a member's view of the locks under the prefix up to date.
+type spreadWatch struct {
+	*spreadCall
+	lister       *keyLister
+	loadsChanged chan struct{} // holds a signal after an event that needs a new plan, but not urgently
+	isRefused    atomic.Bool
+
+	mu   sync.Mutex
+	view *spread.View
+	self sessions.ID // the member's session at the last plan
+}
+
+func newSpreadWatch(call *spreadCall, lister *keyLister) *spreadWatch {
+	return &spreadWatch{spreadCall: call, lister: lister, loadsChanged: make(chan struct{}, 1), view: spread.NewView(call.prefix)}
+}
+
+// run returns when ctx ends, or with an error that a retry cannot fix.
+func (w *spreadWatch) run(ctx context.Context) error {
+	var warning standingWarning
+	defer warning.clear()
+	for {
+		for e, err := range w.node.Watch(ctx, w.prefix) {
+			isFinal := err != nil && (ctx.Err() != nil || !quorumlock.Retryable(err))
+			if isFinal {
+				return err
+			}
+			warning.set(w.spreadCall, "cannot watch the locks, so this process takes no keys", err)
+			w.isRefused.Store(err != nil)
+			if err != nil {
+				e.Kind = quorumlock.EventMissed // the next watch starts with a snapshot
+			}
+			w.apply(&e)
+		}
+		select { // if ctx has ended or the node has stopped, the next watch says so
+		case <-time.After(defaultMaxBackoff):
+		case <-lifetimeOf(w.node).Done():
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (w *spreadWatch) apply(e *quorumlock.Event) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.view.Apply(e, time.Now())
+	switch w.view.UrgencyOf(e, w.self, w.lister.current()) {
+	case spread.Urgent:
+		w.wake()
+	case spread.Eventual:
+		proc.Signal(w.loadsChanged)
+	}
+}
+
+// read passes the view to plan, for the member with this session. It reports false instead if the view is incomplete.
+func (w *spreadWatch) read(self sessions.ID, plan func(*spread.View)) (isSynced bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.self = self
+	if w.view.Synced() {
+		plan(w.view)
+	}
+	return w.view.Synced()
+}
