@@ -52,10 +52,10 @@ func newSpreadLoop(call *spreadCall, keys func(context.Context) ([]string, error
 	l := &spreadLoop{
 		spreadCall: call,
 		lister:     &keyLister{spreadCall: call, keys: keys},
+		watch:      newSpreadWatch(call),
 		membership: newMembership(call),
 		keys:       newKeySet(call, lead),
 	}
-	l.watch = newSpreadWatch(call, l.lister)
 	l.reporter = &spreadReporter{spreadCall: call, membership: l.membership}
 	if call.health.check != nil {
 		l.healthErr.Store(&ErrUnhealthy) // until the first check has passed

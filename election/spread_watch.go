@@ -15,7 +15,6 @@ import (
 // A spreadWatch keeps a member's view of the locks under the prefix up to date.
 type spreadWatch struct {
 	*spreadCall
-	lister       *keyLister
 	loadsChanged chan struct{} // holds a signal after an event that needs a new plan, but not urgently
 	isRefused    atomic.Bool
 
@@ -24,8 +23,8 @@ type spreadWatch struct {
 	self sessions.ID // the member's session at the last plan
 }
 
-func newSpreadWatch(call *spreadCall, lister *keyLister) *spreadWatch {
-	return &spreadWatch{spreadCall: call, lister: lister, loadsChanged: make(chan struct{}, 1), view: spread.NewView(call.prefix)}
+func newSpreadWatch(call *spreadCall) *spreadWatch {
+	return &spreadWatch{spreadCall: call, loadsChanged: make(chan struct{}, 1), view: spread.NewView(call.prefix)}
 }
 
 // run returns when ctx ends, or with an error that a retry cannot fix.
@@ -57,7 +56,7 @@ func (w *spreadWatch) apply(e *quorumlock.Event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.view.Apply(e, time.Now())
-	switch w.view.UrgencyOf(e, w.self, w.lister.current()) {
+	switch w.view.UrgencyOf(e, w.self) {
 	case spread.Urgent:
 		w.wake()
 	case spread.Eventual:

@@ -1,7 +1,7 @@
 package spread
 
 import (
-	"cmp"
+	"maps"
 	"math/bits"
 	"slices"
 	"time"
@@ -29,24 +29,18 @@ const (
 	takeoverShare = 4
 )
 
-// freeKeys remembers since when each listed key has had no holder.
-type freeKeys struct{ since map[string]time.Time }
-
-func (f *freeKeys) update(r *round, free []string) {
-	current := make(map[string]time.Time, len(free))
-	for _, key := range free {
-		since := cmp.Or(f.since[key], r.now)
-		current[key] = since
+func (r *round) findLeaderlessKeys() {
+	for key, since := range r.view.freeSince {
 		if r.hasPassed(since.Add(leaderlessAfter)) {
 			r.plan.Leaderless = append(r.plan.Leaderless, key)
 		}
 	}
-	f.since = current
+	slices.Sort(r.plan.Leaderless)
 }
 
-// place divides the keys without a holder. lastJoin is when a member last began to accept keys.
-func (f *freeKeys) place(r *round, free []string, lastJoin time.Time) {
-	free = slices.DeleteFunc(free, r.isClaimed)
+// placeFreeKeys divides the keys without a holder. lastJoin is when a member last began to accept keys.
+func (r *round) placeFreeKeys(lastJoin time.Time) {
+	free := slices.DeleteFunc(slices.Collect(maps.Keys(r.view.freeSince)), r.isClaimed)
 	receivers := receiversOfFreeKeys(r.members)
 	shares := fill(receivers, len(free))
 	if len(free) == 0 || !r.accepts() {
@@ -59,6 +53,7 @@ func (f *freeKeys) place(r *round, free []string, lastJoin time.Time) {
 	if !r.hasPassed(start) {
 		return
 	}
+	sortByHash(free)
 	var own, overdue []string
 	for i, receiver := range receivers {
 		share := free[:shares[i]]
@@ -66,7 +61,7 @@ func (f *freeKeys) place(r *round, free []string, lastJoin time.Time) {
 		if receiver.member == r.local.Session {
 			own = share
 		} else {
-			overdue = append(overdue, f.overdue(r, share, start, newLineUp(r, receivers, receiver))...)
+			overdue = append(overdue, r.overdue(share, start, newLineUp(r, receivers, receiver))...)
 		}
 	}
 	window := max(minClaimWindow, r.local.List.Len()/keysPerClaimSlot)
@@ -91,9 +86,9 @@ func receiversOfFreeKeys(members []*load) []*load {
 
 // overdue returns the keys of another member's share that this member should take by now. One member steps in for each key
 // after claimPatience. Their number then doubles with each claimPatience, so that all members do not claim all keys at once.
-func (f *freeKeys) overdue(r *round, share []string, start time.Time, line lineUp) (keys []string) {
+func (r *round) overdue(share []string, start time.Time, line lineUp) (keys []string) {
 	for _, key := range share {
-		since := f.since[key]
+		since := r.view.freeSince[key]
 		if since.Before(start) {
 			since = start
 		}

@@ -30,8 +30,7 @@ func CheckPrefix(prefix string) error {
 
 // A List holds the valid keys of one member. It does not change.
 type List struct {
-	// keys is ordered by hash. A member takes consecutive keys, and keys with similar names often have a similar cost.
-	keys []hashedKey
+	keys []hashedKey // sorted
 }
 
 type hashedKey struct {
@@ -48,6 +47,19 @@ func hashed(key string) hashedKey {
 
 func compareKeys(a, b hashedKey) int {
 	return cmp.Or(cmp.Compare(a.hash, b.hash), strings.Compare(a.key, b.key))
+}
+
+// sortByHash gives keys the order in which members divide them. A member takes consecutive keys, and keys with similar
+// names often have a similar cost.
+func sortByHash(keys []string) {
+	sorted := make([]hashedKey, len(keys))
+	for i, key := range keys {
+		sorted[i] = hashed(key)
+	}
+	slices.SortFunc(sorted, compareKeys)
+	for i, k := range sorted {
+		keys[i] = k.key
+	}
 }
 
 // NewList returns the valid keys, each once. If it has left out any key, the error names the first few. If there are too

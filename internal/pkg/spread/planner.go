@@ -54,7 +54,7 @@ type Plan struct {
 	Take []Claim
 	// GiveUp has the keys whose term should end, because the next holder is waiting. It also has the claims to withdraw.
 	GiveUp []string
-	// Leaderless has the listed keys that have been free for some seconds.
+	// Leaderless has the listed keys that have been free for some seconds, in alphabetical order.
 	Leaderless []string
 	// HasOtherReceiver reports whether any other member accepts keys.
 	HasOtherReceiver bool
@@ -64,7 +64,6 @@ type Plan struct {
 
 // A Planner makes the plans of one member. It remembers only since when it has seen what. The zero value is ready.
 type Planner struct {
-	free freeKeys
 	// hasHadKeys has an entry for each member that accepted keys at the last plan.
 	hasHadKeys     map[sessions.ID]bool
 	lastJoin       time.Time
@@ -72,16 +71,18 @@ type Planner struct {
 	imbalanceSince time.Time // zero while there is no imbalance
 }
 
-// Plan returns the member's next steps. The view must be synced.
+// Plan returns the member's next steps. The view must be synced, and must serve only this member.
 func (p *Planner) Plan(view *View, local Local, now time.Time) Plan {
+	if view.list != local.List {
+		view.setList(local.List, now)
+	}
 	r := newRound(view, local, now)
 	p.noteMembers(r)
-	free, abandoned := r.unplacedKeys()
-	p.free.update(r, free)
 	r.giveUpKeys()
 	p.rebalance(r) // before the loads include keys that nobody has requested yet, since those depend on the list
-	p.free.place(r, free, p.lastJoin)
-	r.placeAbandonedKeys(abandoned)
+	r.findLeaderlessKeys()
+	r.placeFreeKeys(p.lastJoin)
+	r.placeAbandonedKeys()
 	return r.plan
 }
 
@@ -118,12 +119,8 @@ func (p *Planner) rebalance(r *round) {
 		return
 	}
 	moves = slices.DeleteFunc(moves, func(t transfer) bool { return t.to != r.local.Session })
-	if len(moves) == 0 {
-		return
-	}
-	movable := r.movableKeys()
 	for _, t := range moves {
-		keys := movable[t.from]
+		keys := r.oldestKeys(t.from)
 		// There are fewer keys than the transfers need only if the lists differ.
 		end := min(t.skip+t.count, len(keys))
 		for _, key := range keys[max(end-t.count, 0):end] {

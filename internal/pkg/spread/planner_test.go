@@ -18,9 +18,10 @@ import (
 
 const prefix = "p/"
 
-// A world has members that share one view, and carries out their plans.
+// A world has members that see the same events, and carries out their plans.
 type world struct {
-	view    *View
+	view    *View // has no list
+	events  []locktype.Event
 	now     time.Time
 	token   fencing.Token
 	members []*planned
@@ -29,6 +30,7 @@ type world struct {
 type planned struct {
 	Local
 	Planner
+	view *View
 }
 
 func newWorld() *world {
@@ -39,7 +41,12 @@ func newWorld() *world {
 
 func (w *world) apply(kind locktype.EventKind, key string, session sessions.ID, value string) {
 	w.token++
-	w.view.Apply(&locktype.Event{Kind: kind, Name: prefix + key, Session: session, Token: w.token, Value: value}, w.now)
+	e := locktype.Event{Kind: kind, Name: prefix + key, Session: session, Token: w.token, Value: value}
+	w.events = append(w.events, e)
+	w.view.Apply(&e, w.now)
+	for _, m := range w.members {
+		m.view.Apply(&e, w.now)
+	}
 }
 
 func listOf(t *testing.T, keys []string) *List {
@@ -57,6 +64,10 @@ func numbered(count int) (keys []string) {
 
 func (w *world) join(state State, list *List) *planned {
 	m := &planned{Local: Local{Session: sessions.ID{Replica: uint64(w.token)}, State: state, AcceptingSince: w.now.Add(-time.Minute), List: list}}
+	m.view = NewView(prefix)
+	for _, e := range w.events {
+		m.view.Apply(&e, w.now)
+	}
 	w.members = append(w.members, m)
 	w.apply(locktype.EventGranted, LockSuffix, m.Session, Report{State: state, Keys: list.Len()}.Encode())
 	return m
@@ -68,7 +79,7 @@ func (w *world) grant(m *planned, keys ...string) {
 	}
 }
 
-func (w *world) plan(m *planned) Plan { return m.Plan(w.view, m.Local, w.now) }
+func (w *world) plan(m *planned) Plan { return m.Plan(m.view, m.Local, w.now) }
 
 // planAfter lets all members see the present state, and then lets time pass.
 func (w *world) planAfter(d time.Duration) {
@@ -198,7 +209,7 @@ func TestFreeKeysGoToTheMembersLeastLikelyToCrash(t *testing.T) {
 			require.Same(t, best, m)
 		}
 		for _, m := range w.members {
-			m.free = freeKeys{} // or the keys would be overdue by the end
+			m.view.setList(nil, w.now) // or the keys would be overdue by the end
 		}
 	}
 	w.join(New, list)
@@ -282,6 +293,7 @@ func TestASlowClaimDoesNotMoveAKeyTwice(t *testing.T) {
 func TestOnlyEventsThatNeedAnAnswerAreUrgent(t *testing.T) {
 	w, list := newWorld(), listOf(t, []string{"a", "b"})
 	self, holder, waiter := w.join(Established, list).Session, w.join(Established, list).Session, w.join(Established, list).Session
+	w.view.setList(list, w.now)
 	stranger := sessions.ID{Replica: 99}
 	for i, step := range []struct {
 		kind    locktype.EventKind
@@ -301,8 +313,24 @@ func TestOnlyEventsThatNeedAnAnswerAreUrgent(t *testing.T) {
 	} {
 		w.apply(step.kind, step.key, step.session, "")
 		e := locktype.Event{Kind: step.kind, Name: prefix + step.key, Session: step.session}
-		require.Equal(t, step.want, w.view.UrgencyOf(&e, self, list), "step %d", i)
+		require.Equal(t, step.want, w.view.UrgencyOf(&e, self), "step %d", i)
 	}
+}
+
+func TestViewStartsAgainAfterMissedEvents(t *testing.T) {
+	w, list := newWorld(), listOf(t, []string{"a", "b"})
+	m := w.join(Established, list)
+	w.grant(m, "a", "b")
+	require.Empty(t, w.plan(m).Take)
+
+	w.apply(locktype.EventMissed, "", sessions.ID{}, "")
+	require.False(t, m.view.Synced())
+	m.view.Apply(&locktype.Event{Kind: locktype.EventSnapshot, Locks: []locktype.LockInfo{
+		{Name: prefix + LockSuffix, Holders: []locktype.Holder{{Session: m.Session, Value: Report{State: Established}.Encode()}}},
+		{Name: prefix + "a", Holders: []locktype.Holder{{Session: m.Session}}},
+	}}, w.now)
+	w.apply(locktype.EventSynced, "", sessions.ID{}, "")
+	require.Equal(t, []Claim{{Key: "b"}}, w.plan(m).Take)
 }
 
 func TestReportFitsIntoAValue(t *testing.T) {

@@ -3,6 +3,7 @@ package spread
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/sessions"
@@ -23,31 +24,42 @@ type round struct {
 func newRound(view *View, local Local, now time.Time) *round {
 	r := &round{view: view, local: local, now: now, byID: make(map[sessions.ID]*load, len(view.members))}
 	for _, m := range slices.Backward(view.members) {
-		l := &load{member: m.session, state: m.state, listed: m.listed}
+		// The keys that this member does not list count too. So all members see the same loads, and the keys come to rest.
+		l := &load{member: m.session, state: m.state, keys: len(view.heldBy[m.session]), listed: m.listed}
 		r.members = append(r.members, l)
 		r.byID[m.session] = l
 		if m.session != local.Session && m.state.Accepts() {
 			r.plan.HasOtherReceiver = true
 		}
 	}
-	// The keys that this member does not list count too. So all members see the same loads, and the keys come to rest.
-	for key, l := range view.locks {
-		if owner := r.nextOwner(l); owner != nil && !r.isClaimed(key) {
-			owner.keys++
-		}
+	for _, l := range view.awaited {
+		r.countAsMoved(l.holder(), r.nextOwner(l))
 	}
-	if self := r.byID[local.Session]; self != nil {
-		self.keys += len(local.Claims)
+	for key := range local.Claims {
+		r.countAsMoved(r.nextOwner(view.locks[key]), local.Session)
 	}
 	return r
 }
 
-// nextOwner returns the member that waits for the lock, or else the member that holds it, or nil.
-func (r *round) nextOwner(l *lock) *load {
-	if len(l.waiters) > 0 && r.byID[l.successor()] != nil {
-		return r.byID[l.successor()]
+// countAsMoved moves one key between the loads of two sessions, which need not be members.
+func (r *round) countAsMoved(from, to sessions.ID) {
+	if m := r.byID[from]; m != nil {
+		m.keys--
 	}
-	return r.byID[l.holder()]
+	if m := r.byID[to]; m != nil {
+		m.keys++
+	}
+}
+
+// nextOwner returns the member that waits for the lock, or else its holder. It returns the zero ID for a nil lock.
+func (r *round) nextOwner(l *lock) sessions.ID {
+	switch {
+	case l == nil:
+		return sessions.ID{}
+	case r.byID[l.successor()] != nil:
+		return l.successor()
+	}
+	return l.holder()
 }
 
 // stateOf returns the state of a member, or "" for any other session.
@@ -90,32 +102,30 @@ func (r *round) takeFree(keys []string, limit int) (count int) {
 	return count
 }
 
-// unplacedKeys returns the listed keys that are free, and those that their holders want to give away.
-func (r *round) unplacedKeys() (free, abandoned []string) {
-	for _, k := range r.local.List.all() {
-		l := r.view.locks[k.key]
-		if l == nil {
-			free = append(free, k.key)
-			continue
-		}
-		state := r.stateOf(l.holder())
-		if isLeaving := state == Stopping || state == Unhealthy; isLeaving && r.mayQueueFor(k.key, l) {
-			abandoned = append(abandoned, k.key)
+// movableKeys returns the listed keys of a holder that nobody waits for, in no order.
+func (r *round) movableKeys(holder sessions.ID) (keys []string) {
+	for key, l := range r.view.heldBy[holder] {
+		if len(l.waiters) == 0 && !r.isClaimed(key) && r.local.List.Has(key) {
+			keys = append(keys, key)
 		}
 	}
-	return free, abandoned
-}
-
-func (r *round) mayQueueFor(key string, l *lock) bool {
-	return len(l.waiters) == 0 && !r.isClaimed(key)
+	return keys
 }
 
 // placeAbandonedKeys divides the keys of the members that leave. New members get their part, so that in a rolling update
 // the keys go straight to the pods that stay.
-func (r *round) placeAbandonedKeys(keys []string) {
+func (r *round) placeAbandonedKeys() {
+	if !r.accepts() {
+		return
+	}
+	var keys []string
+	for _, m := range inState(r.members, Stopping, Unhealthy) {
+		keys = append(keys, r.movableKeys(m.member)...)
+	}
+	sortByHash(keys)
 	receivers := willingReceivers(r.members)
 	for i, share := range fill(receivers, len(keys)) {
-		if receivers[i].member == r.local.Session && r.accepts() {
+		if receivers[i].member == r.local.Session {
 			for _, key := range keys[:share] {
 				r.plan.Take = append(r.plan.Take, Claim{Key: key, From: r.view.locks[key].holder()})
 			}
@@ -124,25 +134,20 @@ func (r *round) placeAbandonedKeys(keys []string) {
 	}
 }
 
-// movableKeys returns the listed keys of each holder that nobody waits for. The keys that have run longest come first, so
-// that no key moves much more often than the others.
-func (r *round) movableKeys() map[sessions.ID][]string {
-	movable := make(map[sessions.ID][]string)
-	for _, k := range r.local.List.all() {
-		if l := r.view.locks[k.key]; l != nil && r.mayQueueFor(k.key, l) {
-			movable[l.holder()] = append(movable[l.holder()], k.key)
-		}
-	}
-	for _, keys := range movable {
-		slices.SortStableFunc(keys, func(a, b string) int { return cmp.Compare(r.view.locks[a].token, r.view.locks[b].token) })
-	}
-	return movable
+// oldestKeys returns the movable keys of a holder. The keys that have run longest come first, so that no key moves much
+// more often than the others.
+func (r *round) oldestKeys(holder sessions.ID) []string {
+	keys := r.movableKeys(holder)
+	slices.SortFunc(keys, func(a, b string) int {
+		return cmp.Or(cmp.Compare(r.view.locks[a].token, r.view.locks[b].token), strings.Compare(a, b))
+	})
+	return keys
 }
 
 // giveUpKeys finds the keys that this member should pass on, and the claims that have become pointless.
 func (r *round) giveUpKeys() {
-	for key, l := range r.view.locks {
-		if len(l.waiters) > 0 && r.shouldGiveUp(key, l) {
+	for key, l := range r.view.awaited {
+		if r.shouldGiveUp(key, l) {
 			r.plan.GiveUp = append(r.plan.GiveUp, key)
 		}
 	}

@@ -1,6 +1,7 @@
 package spread
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -13,10 +14,19 @@ import (
 // A View is what a watch of the prefix has shown of the members and of the locks of the keys.
 type View struct {
 	prefix  string
-	synced  bool             // the snapshot is complete
-	members []member         // oldest first
-	locks   map[string]*lock // by key; a free key has no entry
+	synced  bool     // the snapshot is complete
+	members []member // oldest first
+	locks   lockSet  // a free key has no entry
+
+	// These indexes let a plan look only at the keys that may move.
+	heldBy    map[sessions.ID]lockSet
+	awaited   lockSet              // the locks that have waiters
+	list      *List                // of the last plan
+	freeSince map[string]time.Time // the free keys of that list
 }
+
+// A lockSet holds locks by key.
+type lockSet map[string]*lock
 
 // A request identifies a hold or a wait.
 type request struct {
@@ -31,6 +41,7 @@ type member struct {
 }
 
 type lock struct {
+	key       string
 	holders   []request // several only if another program has taken the name in shared or counted mode
 	waiters   []request
 	token     fencing.Token
@@ -51,7 +62,31 @@ func firstSession(requests []request) sessions.ID {
 }
 
 // NewView returns a view that has seen no event.
-func NewView(prefix string) *View { return &View{prefix: prefix, locks: make(map[string]*lock)} }
+func NewView(prefix string) *View {
+	v := &View{prefix: prefix, freeSince: make(map[string]time.Time)}
+	v.forgetLocks()
+	return v
+}
+
+func (v *View) forgetLocks() {
+	v.synced = false
+	v.members = nil
+	v.locks = make(lockSet)
+	v.heldBy = make(map[sessions.ID]lockSet)
+	v.awaited = make(lockSet)
+}
+
+// setList finds the free keys of a list.
+func (v *View) setList(list *List, now time.Time) {
+	freeSince := make(map[string]time.Time)
+	for _, k := range list.all() {
+		if v.locks[k.key] == nil {
+			freeSince[k.key] = cmp.Or(v.freeSince[k.key], now)
+		}
+	}
+	v.list = list
+	v.freeSince = freeSince
+}
 
 // Synced reports whether the view is complete.
 func (v *View) Synced() bool { return v.synced }
@@ -73,8 +108,8 @@ const (
 	Urgent                    // a key may be waiting for this member
 )
 
-// UrgencyOf returns the urgency of an event that was just applied, for the member with this session and list.
-func (v *View) UrgencyOf(e *locktype.Event, self sessions.ID, list *List) Urgency {
+// UrgencyOf returns the urgency of an event that was just applied, for the member with this session.
+func (v *View) UrgencyOf(e *locktype.Event, self sessions.ID) Urgency {
 	key, isAboutOneLock := strings.CutPrefix(e.Name, v.prefix)
 	if !isAboutOneLock || key == LockSuffix {
 		return Urgent
@@ -82,11 +117,11 @@ func (v *View) UrgencyOf(e *locktype.Event, self sessions.ID, list *List) Urgenc
 	l := v.locks[key]
 	isFree := l == nil
 	switch {
-	case isFree && list.Has(key):
+	case isFree && v.list.Has(key):
 		return Urgent
 	case !isFree && (l.holder() == self || l.successor() == self):
 		return Urgent
-	case slices.ContainsFunc(v.members, func(m member) bool { return m.session == e.Session }), list.Has(key):
+	case slices.ContainsFunc(v.members, func(m member) bool { return m.session == e.Session }), v.list.Has(key):
 		return Eventual
 	}
 	return Irrelevant
@@ -96,9 +131,10 @@ func (v *View) UrgencyOf(e *locktype.Event, self sessions.ID, list *List) Urgenc
 func (v *View) Apply(e *locktype.Event, now time.Time) {
 	switch e.Kind {
 	case locktype.EventMissed:
-		*v = *NewView(v.prefix)
+		v.forgetLocks()
 	case locktype.EventSynced:
 		v.synced = true
+		v.setList(v.list, now)
 	case locktype.EventSnapshot:
 		for i := range e.Locks {
 			v.applySnapshot(&e.Locks[i], now)
@@ -145,9 +181,9 @@ func (v *View) applyToMembers(e *locktype.Event) {
 func (v *View) applyToKey(key string, e *locktype.Event, now time.Time) {
 	l := v.locks[key]
 	if l == nil {
-		l = new(lock)
-		v.locks[strings.Clone(key)] = l // the name may be part of a large message
+		l = &lock{key: strings.Clone(key)} // the name may be part of a large message
 	}
+	v.remove(l)
 	r := request{e.Session, e.Hold}
 	switch e.Kind {
 	case locktype.EventGranted:
@@ -161,8 +197,31 @@ func (v *View) applyToKey(key string, e *locktype.Event, now time.Time) {
 		l.waiters = without(l.waiters, r)
 		l.holders = without(l.holders, r)
 	}
-	if len(l.holders) == 0 && len(l.waiters) == 0 {
-		delete(v.locks, key)
+	if len(l.holders) > 0 || len(l.waiters) > 0 {
+		v.add(l)
+	} else if v.list.Has(l.key) {
+		v.freeSince[l.key] = now
+	}
+}
+
+func (v *View) add(l *lock) {
+	v.locks[l.key] = l
+	delete(v.freeSince, l.key)
+	if v.heldBy[l.holder()] == nil {
+		v.heldBy[l.holder()] = make(lockSet)
+	}
+	v.heldBy[l.holder()][l.key] = l
+	if len(l.waiters) > 0 {
+		v.awaited[l.key] = l
+	}
+}
+
+func (v *View) remove(l *lock) {
+	delete(v.locks, l.key)
+	delete(v.awaited, l.key)
+	delete(v.heldBy[l.holder()], l.key)
+	if len(v.heldBy[l.holder()]) == 0 {
+		delete(v.heldBy, l.holder())
 	}
 }
 
