@@ -3,6 +3,7 @@ package election
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"sync/atomic"
 	"time"
 
@@ -108,17 +109,20 @@ func (r *keyRunner) holdForOneTerm(hold *quorumlock.Hold, delays *backoff.Expone
 	t.managedByRun = true
 	r.isHolding.Store(true)
 	r.set.wake()
+	log := r.set.log.With("key", r.Key)
+	returned := make(chan struct{})
+	waitForStuckReport := r.set.watchForStuck(t, log, returned, func() {
+		r.set.setFailure(r.Key, "its function ignores that its term has ended", t.Err())
+	})
+	defer waitForStuckReport() // after the release, which a slow OnIgnored callback must not delay
 	defer func() {
 		r.isHolding.Store(false)
 		_ = t.releaseLock(r.ctx) // after an error, the lock is lost or its release continues in the background
 	}()
-	if t.Err() != nil {
-		return false // the term ended just as the lock was granted
-	}
 	start := time.Now()
-	termErr, err := r.lead(t)
+	termErr, err := r.lead(t, log, returned)
 	if errors.Is(err, ErrStop) {
-		r.set.log.Info("leaving a key to the other processes, because its function has returned ErrStop", "key", r.Key)
+		log.Info("leaving a key to the other processes, because its function has returned ErrStop")
 		r.set.stop(r.Key)
 		return false
 	}
@@ -135,25 +139,22 @@ func (r *keyRunner) holdForOneTerm(hold *quorumlock.Hold, delays *backoff.Expone
 	return false
 }
 
-// lead calls the function, and then ends the term. termErr is why the term had ended before that, or nil.
-func (r *keyRunner) lead(t *Term) (termErr, err error) {
-	log := r.set.log.With("key", r.Key)
+// lead calls the function, and then ends the term and closes returned. termErr is why the term had ended before that, or nil.
+func (r *keyRunner) lead(t *Term, log *slog.Logger, returned chan<- struct{}) (termErr, err error) {
+	defer close(returned)
+	if t.Err() != nil {
+		return t.Err(), nil // the term ended just as the lock was granted
+	}
 	log.Debug("term began", "token", t.Token())
 	recovery := time.AfterFunc(recoveredAfter, func() {
 		if t.Err() == nil {
 			r.set.clearFailure(r.Key)
 		}
 	})
-	returned := make(chan struct{})
-	waitForStuckReport := r.set.watchForStuck(t, log, returned, func() {
-		r.set.setFailure(r.Key, "its function ignores that its term has ended", t.Err())
-	})
 	defer func() {
 		recovery.Stop()
-		close(returned)
 		t.endWithoutRelease(ErrResigned)
 		log.Debug("term ended", "token", t.Token(), "cause", t.Err())
-		waitForStuckReport()
 	}()
 	err = recovering(func() error { return r.set.lead(t.ctx, r.Key, t) })
 	return t.Err(), err

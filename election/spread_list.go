@@ -68,10 +68,10 @@ func (k *keyLister) call(ctx context.Context) ([]string, error) {
 	defer cancel()
 	start := time.Now()
 	var keys []string
-	returned := make(chan error, 1)
+	err := errGoexit // unless the function returns or panics
+	returned := make(chan struct{})
 	go func() {
-		err := errGoexit
-		defer func() { returned <- err }()
+		defer close(returned)
 		err = recovering(func() (err error) {
 			keys, err = k.keys(callCtx)
 			return err
@@ -80,7 +80,7 @@ func (k *keyLister) call(ctx context.Context) ([]string, error) {
 	slow := time.After(defaultListInterval)
 	for {
 		select {
-		case err := <-returned:
+		case <-returned:
 			if err == nil || callCtx.Err() != nil {
 				k.timeout = max(2*time.Since(start), defaultListInterval)
 			}

@@ -63,7 +63,7 @@ func (s *site) serve(id uint64, h http.Handler) *http.Server {
 	require.NoError(s.t, err)
 	server := &http.Server{Handler: h}
 	go server.Serve(listener)
-	s.t.Cleanup(func() { server.Close() })
+	s.t.Cleanup(func() { _ = server.Close() })
 	return server
 }
 
@@ -179,7 +179,7 @@ func TestRouterRepeatsARequestThatTheLeaderDropped(t *testing.T) {
 					if !hasDropped.Swap(true) {
 						conn, _, err := http.NewResponseController(w).Hijack()
 						assert.NoError(t, err)
-						conn.Close()
+						assert.NoError(t, conn.Close())
 						return
 					}
 					leader.ServeHTTP(w, r)

@@ -65,7 +65,10 @@ func TestWatcherMissesNothingOverOtherLocks(t *testing.T) {
 		waiting := simtest.Watching(t, nodes[1], "quiet")
 		busy, gate := make(chan quorumlock.Event, 10), make(chan struct{})
 		go func() {
-			for e := range nodes[1].Watch(ctx, "quiet") {
+			for e, err := range nodes[1].Watch(ctx, "quiet") {
+				if err != nil {
+					return
+				}
 				busy <- e
 				if e.Kind == quorumlock.EventGranted {
 					<-gate
