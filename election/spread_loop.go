@@ -97,6 +97,11 @@ func (l *spreadLoop) run(ctx context.Context) error {
 			break
 		}
 		l.awaitChange(next)
+		if l.stopCause == nil {
+			l.gatherChanges(running)
+		} else {
+			l.gatherChanges(lifetimeOf(l.node))
+		}
 	}
 	if err := failure.Load(); err != nil {
 		return errors.Join(*err, ctx.Err())
@@ -149,15 +154,15 @@ func (l *spreadLoop) awaitChange(next time.Time) {
 		case <-time.After(eventualPlanDelay):
 		}
 	}
-	_ = sleep(lifetimeOf(l.node), l.planDelay())
+}
+
+// gatherChanges lets further changes arrive before the next plan, unless ctx ends.
+func (l *spreadLoop) gatherChanges(ctx context.Context) {
+	_ = sleep(ctx, minPlanDelay+time.Duration(l.lister.current().Len())*planDelayPerKey)
 	select {
 	case <-l.changed: // the next plan covers this change too
 	default:
 	}
-}
-
-func (l *spreadLoop) planDelay() time.Duration {
-	return minPlanDelay + time.Duration(l.lister.current().Len())*planDelayPerKey
 }
 
 // step makes one plan and carries it out. It returns when the next plan is due without a change, or the zero time.

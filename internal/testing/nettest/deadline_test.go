@@ -63,7 +63,11 @@ func contextCalls(n *quorumlock.Node, name string, peer uint64) map[string][]any
 		"election.Candidates": {elect.Candidates, n, name}, "election.Observe": {elect.Observe, n, name},
 		"election.Run":  {elect.Run, n, name, func(ctx context.Context, _ *elect.Term) error { <-ctx.Done(); return ctx.Err() }},
 		"election.Cron": {elect.Cron, n, "job", elect.Every(time.Hour), func(context.Context, time.Time, fencing.Token) error { return nil }},
-		"Term.Context":  {}, "Term.SetValue": {"value"}, "Term.Resign": {}, "Term.HandOver": {id},
+		"election.Spread": {
+			elect.Spread, n, "spread/", func(context.Context) ([]string, error) { return names, nil },
+			func(ctx context.Context, _ string, _ *elect.Term) error { <-ctx.Done(); return ctx.Err() },
+		},
+		"Term.Context": {}, "Term.SetValue": {"value"}, "Term.Resign": {}, "Term.HandOver": {id},
 	}
 }
 
@@ -245,7 +249,7 @@ func (p frozenPeer) grace(row string) time.Duration {
 	switch {
 	case row == "Node.Shutdown" && !p.client: // for the engine to stop
 		return time.Second
-	case (row == "election.Run" || row == "election.Cron") && p.quorum: // it may have won, and then releases as Hold.Release does
+	case slices.Contains([]string{"election.Run", "election.Cron", "election.Spread"}, row) && p.quorum: // it may have won, and then releases as Hold.Release does
 		return election
 	}
 	return 0
