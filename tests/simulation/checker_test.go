@@ -581,8 +581,8 @@ var badHistories = []struct {
 	}},
 	{"keys are balanced", "a removed key runs", func(s sketch) func() {
 		last := s.tallies(2, 100, 3, 3)
-		last.Unlisted, last.ListedAt = []string{"a"}, at(75)
-		return func() { last.ListedAt = at(76) }
+		last.Unlisted, last.ListedAt = []string{"a"}, at(65)
+		return func() { last.ListedAt = at(66) }
 	}},
 	{"keys are balanced", "a minute after a fault", func(s sketch) func() {
 		s.fault(cut, 1, 20)
