@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -50,6 +51,7 @@ func TestSpreadMovesOnlyTheShareOfAPod(t *testing.T) {
 }
 
 func TestSpreadGivesPodsThatJoinTogetherTheirKeysInOneStep(t *testing.T) {
+	testenv.SkipSlow(t)
 	withFleet(t, threeInstances, func(t *testing.T, f *fleet) {
 		main := f.spreadOf(60)
 		f.startAll(main)
@@ -62,6 +64,7 @@ func TestSpreadGivesPodsThatJoinTogetherTheirKeysInOneStep(t *testing.T) {
 }
 
 func TestSpreadInARollingUpdate(t *testing.T) {
+	testenv.SkipSlow(t)
 	for name, c := range map[string]struct {
 		overlap  time.Duration
 		maxMoves int
@@ -83,6 +86,7 @@ func TestSpreadInARollingUpdate(t *testing.T) {
 
 // Kubernetes starts the next new pod as soon as it has deleted an old pod, which gets SIGTERM only after its preStop hook.
 func TestSpreadMovesEachKeyOnceWhenStepsOverlap(t *testing.T) {
+	testenv.SkipSlow(t)
 	withFleet(t, locktest.Config{Instances: 5}, func(t *testing.T, f *fleet) {
 		main := f.spreadOf(103)
 		f.startAll(main)
@@ -134,6 +138,7 @@ func TestSpreadEndsTheTermsOfAPodThatIsCutOff(t *testing.T) {
 }
 
 func TestSpreadGivesNoRunningKeyToAPodInACrashLoop(t *testing.T) {
+	testenv.SkipSlow(t)
 	withFleet(t, threeInstances, func(t *testing.T, f *fleet) {
 		main := f.spreadOf(60)
 		f.startAll(main)
@@ -212,6 +217,7 @@ func TestSpreadGivesTheKeysOfAnUnhealthyPodAway(t *testing.T) {
 }
 
 func TestSpreadReplacesOneRunForEachKey(t *testing.T) {
+	testenv.SkipSlow(t)
 	withFleet(t, threeInstances, func(t *testing.T, f *fleet) {
 		runs := func(ctx context.Context, id uint64) error {
 			var all sync.WaitGroup
