@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
@@ -127,11 +126,7 @@ func (r *jobRunner) withDrain(ctx context.Context, planned time.Time) (draining 
 }
 
 // call recovers from a panic, which would otherwise end one process after the other.
-func (r *jobRunner) call(ctx context.Context, planned time.Time, token fencing.Token) (err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			err = fmt.Errorf("panic: %v\n%s", v, debug.Stack())
-		}
-	}()
-	return r.job(ctx, planned, token)
+func (r *jobRunner) call(ctx context.Context, planned time.Time, token fencing.Token) error {
+	err := recovering(func() error { return r.job(ctx, planned, token) })
+	return withStackInText(err)
 }

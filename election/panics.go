@@ -35,3 +35,11 @@ func withStack(log *slog.Logger, err error) *slog.Logger {
 	}
 	return log
 }
+
+// withStackInText adds the stack to the text of err, a result of recovering, if it is a panic.
+func withStackInText(err error) error {
+	if p, ok := err.(*panicError); ok {
+		return fmt.Errorf("%w\n%s", p, p.stack)
+	}
+	return err
+}
