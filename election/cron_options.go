@@ -44,17 +44,26 @@ func MaxAttempts(limit int) Option { return func(c *config) { c.maxAttempts = &l
 
 // checkForRun rejects the options of Cron and Spread.
 func (c *config) checkForRun() error {
+	if err := c.rejectCronOptions("use Retry with Run", "Run keeps the lock until its function has returned"); err != nil {
+		return err
+	}
+	if c.listInterval != nil {
+		return check.Invalid("option", "ListEvery", "is for Spread")
+	}
+	return nil
+}
+
+// rejectCronOptions returns an error if an option of Cron is set. The hints tell the user what replaces two of the options.
+func (c *config) rejectCronOptions(atLeastOnceHint, drainHint string) error {
 	switch {
 	case c.atLeastOnce:
-		return check.Invalid("option", "AtLeastOnce", "is for Cron: use Retry with Run")
+		return check.Invalid("option", "AtLeastOnce", "is for Cron: "+atLeastOnceHint)
 	case c.drain != nil:
-		return check.Invalid("option", "Drain", "is for Cron: Run keeps the lock until its function has returned")
+		return check.Invalid("option", "Drain", "is for Cron: "+drainHint)
 	case c.startingDeadline != nil:
 		return check.Invalid("option", "StartingDeadline", "is for Cron")
 	case c.maxAttempts != nil:
 		return check.Invalid("option", "MaxAttempts", "is for Cron")
-	case c.listInterval != nil:
-		return check.Invalid("option", "ListEvery", "is for Spread")
 	}
 	return nil
 }

@@ -85,19 +85,14 @@ func ListEvery(interval time.Duration) Option { return func(c *config) { c.listI
 
 // checkForSpread rejects the options that Spread cannot follow, and invalid values.
 func (c *config) checkForSpread() error {
+	cronErr := c.rejectCronOptions("Spread always retries", "Spread keeps a key until its function has returned")
 	switch {
 	case c.preferNewest:
 		return check.Invalid("option", "PreferNewest", "is for Run: Spread prefers new processes by itself")
 	case c.acceptYield != nil:
 		return check.Invalid("option", "Yield", "is for Run: Spread would give the key back to the same process")
-	case c.atLeastOnce:
-		return check.Invalid("option", "AtLeastOnce", "is for Cron: Spread always retries")
-	case c.drain != nil:
-		return check.Invalid("option", "Drain", "is for Cron: Spread keeps a key until its function has returned")
-	case c.startingDeadline != nil:
-		return check.Invalid("option", "StartingDeadline", "is for Cron")
-	case c.maxAttempts != nil:
-		return check.Invalid("option", "MaxAttempts", "is for Cron")
+	case cronErr != nil:
+		return cronErr
 	case c.listInterval != nil && *c.listInterval < time.Millisecond: // a number without its unit
 		return check.Invalid("option", fmt.Sprintf("ListEvery(%v)", *c.listInterval), "must be at least a millisecond, such as 10*time.Second")
 	case c.givenBackoff > 0 && c.givenBackoff < time.Millisecond:
