@@ -11,8 +11,16 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/spread"
 )
 
-// abandonListAfter is how long a stopping spread waits for a call of the keys function that ignores its context.
-const abandonListAfter = time.Second
+const (
+	// minListTimeout is the least time that a call of the keys function gets.
+	minListTimeout = 10 * time.Second
+	// warnOfListAfter is how long a call may run before the list counts as failing.
+	warnOfListAfter = 10 * time.Second
+	// maxListRetryDelay bounds the wait after a failed call. A long interval must not leave a new process without keys.
+	maxListRetryDelay = 10 * time.Second
+	// abandonListAfter is how long a stopping spread waits for a call that ignores its context.
+	abandonListAfter = time.Second
+)
 
 // A keyLister calls the keys function of a spread, and keeps the last list that it has accepted.
 type keyLister struct {
@@ -42,7 +50,7 @@ func (k *keyLister) interval() time.Duration {
 func (k *keyLister) run(ctx context.Context) {
 	defer k.listWarning.clear()
 	defer k.validWarning.clear()
-	k.timeout = defaultListInterval
+	k.timeout = minListTimeout
 	for {
 		keys, err := k.call(ctx)
 		if ctx.Err() != nil {
@@ -54,7 +62,7 @@ func (k *keyLister) run(ctx context.Context) {
 		k.report(err)
 		wait := time.Until(time.Now().Truncate(k.interval()).Add(k.interval()))
 		if err != nil {
-			wait = min(wait, defaultListInterval) // a long interval must not leave a new process without keys
+			wait = min(wait, maxListRetryDelay)
 		}
 		if sleep(ctx, wait) != nil {
 			return
@@ -77,16 +85,16 @@ func (k *keyLister) call(ctx context.Context) ([]string, error) {
 			return err
 		})
 	}()
-	slow := time.After(defaultListInterval)
+	slow := time.After(warnOfListAfter)
 	for {
 		select {
 		case <-returned:
 			if err == nil || callCtx.Err() != nil {
-				k.timeout = max(2*time.Since(start), defaultListInterval)
+				k.timeout = max(2*time.Since(start), minListTimeout)
 			}
 			return keys, err
 		case <-slow:
-			k.report(fmt.Errorf("no answer within %v", defaultListInterval))
+			k.report(fmt.Errorf("no answer within %v", warnOfListAfter))
 		case <-ctx.Done():
 			select {
 			case <-returned:
