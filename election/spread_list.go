@@ -31,9 +31,9 @@ type keyLister struct {
 	accepted []string // as the function returned it
 	// timeout bounds a call, since a call on a dead connection may never end. It is twice the length of the last call that
 	// succeeded or timed out, so that a slow function still succeeds.
-	timeout      time.Duration
-	listWarning  standingWarning
-	validWarning standingWarning
+	timeout        time.Duration
+	failureWarning standingWarning
+	badKeysWarning standingWarning
 }
 
 // current returns the list, or nil before the first success.
@@ -48,8 +48,8 @@ func (k *keyLister) interval() time.Duration {
 
 // run keeps the list up to date until ctx ends.
 func (k *keyLister) run(ctx context.Context) {
-	defer k.listWarning.clear()
-	defer k.validWarning.clear()
+	defer k.failureWarning.clear()
+	defer k.badKeysWarning.clear()
 	k.timeout = minListTimeout
 	for {
 		keys, err := k.call(ctx)
@@ -116,7 +116,7 @@ func (k *keyLister) accept(keys []string) error {
 	if list == nil {
 		return problem
 	}
-	k.validWarning.set(k.spreadCall, "the list has invalid or repeated keys", problem)
+	k.badKeysWarning.set(k.spreadCall, "the list has invalid or repeated keys", problem)
 	if list.Len() == 0 && k.current().Len() > 0 {
 		k.log.Warn("the list has become empty, so all keys stop. If a query has failed, return its error instead")
 	}
@@ -133,7 +133,7 @@ func (k *keyLister) report(err error) {
 	if k.current() == nil {
 		problem = "cannot list the keys, so this process runs none"
 	}
-	k.listWarning.set(k.spreadCall, problem, err)
+	k.failureWarning.set(k.spreadCall, problem, err)
 }
 
 // A standingWarning is a warning in the node's Status that is also logged, but only when it changes.
