@@ -24,9 +24,9 @@ const (
 	// with the list, because plans are then less frequent.
 	minClaimWindow   = 256
 	keysPerClaimSlot = 20
-	// takeoverShare is the part of that window which the keys of other members may fill. If the cluster is slow, all members
+	// A member steps in for others only within its window divided by stepInWindowDivisor. If the cluster is slow, all members
 	// seem late to each other, and further claims would slow the cluster down more.
-	takeoverShare = 4
+	stepInWindowDivisor = 4
 )
 
 func (r *round) findLeaderlessKeys() {
@@ -61,7 +61,7 @@ func (r *round) placeFreeKeys(lastJoin time.Time) {
 		if receiver.member == r.local.Session {
 			own = share
 		} else {
-			overdue = append(overdue, r.overdue(share, start, newLineUp(r, receivers, receiver))...)
+			overdue = append(overdue, r.overdue(share, start, newStepInOrder(r, receivers, receiver))...)
 		}
 	}
 	window := max(minClaimWindow, r.local.List.Len()/keysPerClaimSlot)
@@ -72,7 +72,7 @@ func (r *round) placeFreeKeys(lastJoin time.Time) {
 		}
 	}
 	underWay += r.takeFree(own, window-underWay)
-	r.takeFree(overdue, window/takeoverShare-underWay)
+	r.takeFree(overdue, window/stepInWindowDivisor-underWay)
 }
 
 // receiversOfFreeKeys prefers the members that are the least likely to crash. A member that has just died also stays New
@@ -86,13 +86,13 @@ func receiversOfFreeKeys(members []*load) []*load {
 
 // overdue returns the keys of another member's share that this member should take by now. One member steps in for each key
 // after claimPatience. Their number then doubles with each claimPatience, so that all members do not claim all keys at once.
-func (r *round) overdue(share []string, start time.Time, line lineUp) (keys []string) {
+func (r *round) overdue(share []string, start time.Time, order stepInOrder) (keys []string) {
 	for _, key := range share {
 		since := r.view.freeSince[key]
 		if since.Before(start) {
 			since = start
 		}
-		turns := 1 + bits.Len(uint(line.placeFor(key)))
+		turns := 1 + bits.Len(uint(order.membersAhead(key)))
 		if r.hasPassed(since.Add(time.Duration(turns) * claimPatience)) {
 			keys = append(keys, key)
 		}
@@ -100,25 +100,25 @@ func (r *round) overdue(share []string, start time.Time, line lineUp) (keys []st
 	return keys
 }
 
-// A lineUp says where this member stands among those that can step in for a receiver. The other receivers stand first, and
+// A stepInOrder says when it is this member's turn to step in for a receiver that is late. The other receivers come first, and
 // then the remaining members. Within each of these groups, every key has another order.
-type lineUp struct {
+type stepInOrder struct {
 	ahead       int // members in an earlier group
 	index, size int // of this member's group
 }
 
-func newLineUp(r *round, receivers []*load, late *load) lineUp {
+func newStepInOrder(r *round, receivers []*load, late *load) stepInOrder {
 	self := r.byID[r.local.Session]
 	others := slices.DeleteFunc(slices.Clone(receivers), func(m *load) bool { return m == late })
 	if index := slices.Index(others, self); index >= 0 {
-		return lineUp{index: index, size: len(others)}
+		return stepInOrder{index: index, size: len(others)}
 	}
 	rest := slices.DeleteFunc(inState(r.members, Established, New, Restarted), func(m *load) bool { return slices.Contains(receivers, m) })
-	return lineUp{ahead: len(others), index: slices.Index(rest, self), size: len(rest)}
+	return stepInOrder{ahead: len(others), index: slices.Index(rest, self), size: len(rest)}
 }
 
-// placeFor returns how many members stand before this member for a key.
-func (l lineUp) placeFor(key string) int {
+// membersAhead returns how many members step in for a key before this member does.
+func (o stepInOrder) membersAhead(key string) int {
 	rotation := int(hashed(key).hash >> 16 & 0xffff) // the keys of a share have similar high bits
-	return l.ahead + (l.index+rotation)%l.size
+	return o.ahead + (o.index+rotation)%o.size
 }
