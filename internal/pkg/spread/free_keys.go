@@ -38,23 +38,29 @@ func (r *round) findLeaderlessKeys() {
 	slices.Sort(r.plan.Leaderless)
 }
 
-// placeFreeKeys divides the keys without a holder. lastJoin is when a member last began to accept keys.
+// placeFreeKeys claims this member's part of the keys without a holder. lastJoin is when a member last began to accept keys.
 func (r *round) placeFreeKeys(lastJoin time.Time) {
+	own, overdue := r.divideFreeKeys(lastJoin)
+	r.claimWithinWindow(own, overdue)
+}
+
+// divideFreeKeys adds the free keys to the loads of their receivers. It returns the keys that this member should take by now:
+// its own share, and the overdue keys of the other shares.
+func (r *round) divideFreeKeys(lastJoin time.Time) (own, overdue []string) {
 	free := slices.DeleteFunc(slices.Collect(maps.Keys(r.view.freeSince)), r.isClaimed)
 	receivers := receiversOfFreeKeys(r.members)
 	shares := fill(receivers, len(free))
 	if len(free) == 0 || !r.accepts() {
-		return
+		return nil, nil
 	}
 	start := r.local.AcceptingSince
 	if isColdStart := len(inState(r.members, Established)) == 0; isColdStart {
 		start = slices.MinFunc([]time.Time{lastJoin.Add(joinPatience), start.Add(maxJoinWait)}, time.Time.Compare)
 	}
 	if !r.hasPassed(start) {
-		return
+		return nil, nil
 	}
 	sortByHash(free)
-	var own, overdue []string
 	for i, receiver := range receivers {
 		share := free[:shares[i]]
 		free = free[shares[i]:]
@@ -64,6 +70,11 @@ func (r *round) placeFreeKeys(lastJoin time.Time) {
 			overdue = append(overdue, r.overdue(share, start, newStepInOrder(r, receivers, receiver))...)
 		}
 	}
+	return own, overdue
+}
+
+// claimWithinWindow claims as many of the free keys as the member's window has room for, beginning with its own.
+func (r *round) claimWithinWindow(own, overdue []string) {
 	window := max(minClaimWindow, r.local.List.Len()/keysPerClaimSlot)
 	underWay := 0
 	for _, from := range r.local.Claims {
