@@ -5,14 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
@@ -247,18 +245,6 @@ func (r *runner) waitBackoff(ctx context.Context, next action, elapsed time.Dura
 	return ctx.Err() // if the node has stopped, the next campaign returns its error
 }
 
-// nextDelay returns the jittered delay after a campaign or term that has lasted for elapsed.
-func nextDelay(b *backoff.Exponential, failed bool, elapsed time.Duration) time.Duration {
-	if !failed || elapsed > b.Max {
-		b.Reset()
-	}
-	d := minBackoff
-	if failed {
-		d = b.Next()
-	}
-	return d/2 + rand.N(d) // 0.5 to 1.5 times d
-}
-
 // awaitHealth waits until the health check succeeds, or the node stops. It returns an error when ctx ends.
 func (r *runner) awaitHealth(ctx context.Context) error {
 	if r.health.check == nil {
@@ -271,28 +257,4 @@ func (r *runner) awaitHealth(ctx context.Context) error {
 		return impl(r.node).ReportElectionFailure(r.name, healthCheckFails, err)
 	})
 	return ctx.Err() // if the node has stopped, the campaign returns its error
-}
-
-func impl(n *quorumlock.Node) *node.Node { return (*node.Node)(n) }
-
-// lifetimeOf returns a context that ends when the node stops.
-func lifetimeOf(n *quorumlock.Node) context.Context { return impl(n).SessionManager().Ctx }
-
-// untilClosed derives a context that also ends when the node stops.
-func untilClosed(parent context.Context, n *quorumlock.Node) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(parent)
-	stop := context.AfterFunc(lifetimeOf(n), cancel)
-	return ctx, func() {
-		stop()
-		cancel()
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -1,0 +1,23 @@
+package election
+
+import (
+	"context"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/node"
+)
+
+func impl(n *quorumlock.Node) *node.Node { return (*node.Node)(n) }
+
+// lifetimeOf returns a context that ends when the node stops.
+func lifetimeOf(n *quorumlock.Node) context.Context { return impl(n).SessionManager().Ctx }
+
+// untilClosed derives a context that also ends when the node stops.
+func untilClosed(parent context.Context, n *quorumlock.Node) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(parent)
+	stop := context.AfterFunc(lifetimeOf(n), cancel)
+	return ctx, func() {
+		stop()
+		cancel()
+	}
+}
