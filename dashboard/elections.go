@@ -6,12 +6,10 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/internal/pkg/spread"
-	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
 // loadElections lists the locks that are used for leader election. It recognizes them by the value, such as an address,
@@ -83,19 +81,4 @@ func (f *electionFilter) mayHaveMissedSpread(name string) bool {
 	}
 	sortsAhead := func(r rune) bool { return r <= rune(spread.LockSuffix[0]) }
 	return f.page.after != "" || strings.ContainsFunc(name, sortsAhead)
-}
-
-// findSpreads scans for the spreads under a page's prefix. Later pages reuse a recent scan, or else paging through many
-// elections would take quadratic time. The caller must hold a scan permit.
-func (h *handler) findSpreads(ctx context.Context, page pageKey) spreadIndex {
-	if last := h.lastSpreadScan.Load(); page.after != "" && last.isCurrentFor(page.prefix) {
-		return last.index
-	}
-	ctx, cancel := context.WithTimeout(protocol.PreferNotable(ctx), pageLoadTimeout/2) // the listing needs time too
-	defer cancel()
-	index := make(spreadIndex)
-	// After an incomplete scan, some keys may get rows of their own. That is better than no page.
-	_ = h.scanStrictLocks(ctx, page.prefix, func(info *quorumlock.LockInfo) { index.add(info) })
-	h.lastSpreadScan.Store(&spreadScan{prefix: page.prefix, index: index, finished: time.Now()})
-	return index
 }

@@ -2,7 +2,6 @@ package dashboard
 
 import (
 	"strings"
-	"time"
 
 	"github.com/quorumlock/quorumlock"
 	lockqueue "github.com/quorumlock/quorumlock/queue"
@@ -54,16 +53,4 @@ func (x spreadIndex) includes(other spreadIndex) bool {
 		}
 	}
 	return true
-}
-
-// A spreadScan is the result of a search for spreads. It is shared between requests, and never changed.
-type spreadScan struct {
-	prefix   string // of the locks that were scanned
-	index    spreadIndex
-	finished time.Time
-}
-
-// isCurrentFor reports whether the scan can replace a new scan of the prefix. s may be nil.
-func (s *spreadScan) isCurrentFor(prefix string) bool {
-	return s != nil && strings.HasPrefix(prefix, s.prefix) && time.Since(s.finished) < recentScan
 }

@@ -3,7 +3,6 @@ package dashboard
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -12,7 +11,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/internal/pkg/cron"
-	"github.com/quorumlock/quorumlock/internal/pkg/spread"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
@@ -80,24 +78,6 @@ func (h *handler) survey(ctx context.Context, slots []api.Slot) (_ surveyResult,
 		}
 	}
 	return v, cost
-}
-
-// describeKnownSpreads returns the present members of the spreads that the last scan found. Without that, every survey in a
-// rolling update would scan twice.
-func (h *handler) describeKnownSpreads(ctx context.Context) spreadIndex {
-	index := make(spreadIndex)
-	last := h.lastSpreadScan.Load()
-	if last == nil {
-		return index
-	}
-	for _, prefix := range slices.Compact(slices.Sorted(maps.Values(last.index))) {
-		info, err := h.node.Describe(ctx, prefix+spread.LockSuffix)
-		if err != nil {
-			break // the scan finds the others, or reports the error
-		}
-		index.add(&info)
-	}
-	return index
 }
 
 // scanForSurvey adds the locks of one scan to s. The cost omits the wait for the first fast lock, which lasts seconds if a
