@@ -49,22 +49,23 @@ func (h *handler) loadElections(ctx context.Context, r *http.Request) (any, erro
 type electionFilter struct {
 	page        pageKey
 	spreads     spreadIndex
-	findSpreads func() spreadIndex // nil once it has been called
+	findSpreads func() spreadIndex
+	hasScanned  bool // findSpreads has been called
 }
 
 func (f *electionFilter) matches(info *quorumlock.LockInfo) bool {
-	if f.spreads.add(info) {
+	if isSpread := f.spreads.add(info); isSpread {
 		return true
 	}
 	if !isElection(info) || f.hidesKey(info) {
 		return false
 	}
-	if f.findSpreads == nil || !f.mayHaveMissedSpread(info.Name) {
-		return true
+	if f.needsScan(info.Name) {
+		maps.Copy(f.spreads, f.findSpreads())
+		f.hasScanned = true
+		return !f.hidesKey(info)
 	}
-	maps.Copy(f.spreads, f.findSpreads())
-	f.findSpreads = nil
-	return !f.hidesKey(info)
+	return true
 }
 
 // hidesKey reports whether the lock is a key of a spread, and the search does not ask for particular keys.
@@ -73,12 +74,18 @@ func (f *electionFilter) hidesKey(info *quorumlock.LockInfo) bool {
 	return isKey && len(f.page.prefix) <= len(prefix)
 }
 
-// mayHaveMissedSpread reports whether the name could be a key of a spread whose shared lock the filter has not seen. That
-// lock may be on an earlier page. It may also be still to come, since a key such as "#general" sorts ahead of it.
-func (f *electionFilter) mayHaveMissedSpread(name string) bool {
-	if strings.HasPrefix(name, quorumlock.FastPrefix) { // a spread is replicated
+// needsScan reports whether the lock could be a key of a spread whose shared lock the filter has not seen.
+func (f *electionFilter) needsScan(name string) bool {
+	isFast := strings.HasPrefix(name, quorumlock.FastPrefix) // a spread has no fast locks
+	if f.hasScanned || isFast {
 		return false
 	}
-	sortsAhead := func(r rune) bool { return r <= rune(spread.LockSuffix[0]) }
-	return f.page.after != "" || strings.ContainsFunc(name, sortsAhead)
+	spreadMayBeOnEarlierPage := f.page.after != ""
+	return spreadMayBeOnEarlierPage || maySortBeforeItsSpread(name)
+}
+
+// maySortBeforeItsSpread reports whether a name could be a key such as "t/#general", which sorts before "t/#spread". The prefix
+// is unknown, so the key could begin at any character.
+func maySortBeforeItsSpread(name string) bool {
+	return strings.ContainsFunc(name, func(r rune) bool { return r <= rune(spread.LockSuffix[0]) })
 }

@@ -12,6 +12,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
+// A page can tell a key from a singleton only if it knows the members of the spreads. The cluster cannot list locks by their
+// suffix, so only a scan finds all spreads, and a scan reads every key. Each page therefore avoids an extra scan in its own way:
+//
+//   - The elections page lists in name order, and so usually passes a spread before its keys. Otherwise it calls findSpreads.
+//   - The overview's survey is itself a scan, but has no order. It begins with describeKnownSpreads, and scans again only if
+//     it has met other members.
+
 // A spreadScan is the result of a search for spreads. It is shared between requests, and never changed.
 type spreadScan struct {
 	prefix   string // of the locks that were scanned
@@ -22,6 +29,11 @@ type spreadScan struct {
 // isCurrentFor reports whether the scan can replace a new scan of the prefix. s may be nil.
 func (s *spreadScan) isCurrentFor(prefix string) bool {
 	return s != nil && strings.HasPrefix(prefix, s.prefix) && time.Since(s.finished) < recentScan
+}
+
+// rememberSpreads keeps the result of a scan of the prefix for later pages and surveys.
+func (h *handler) rememberSpreads(prefix string, index spreadIndex) {
+	h.lastSpreadScan.Store(&spreadScan{prefix: prefix, index: index, finished: time.Now()})
 }
 
 // findSpreads scans for the spreads under a page's prefix. Later pages reuse a recent scan, or else paging through many
@@ -35,7 +47,7 @@ func (h *handler) findSpreads(ctx context.Context, page pageKey) spreadIndex {
 	index := make(spreadIndex)
 	// After an incomplete scan, some keys may get rows of their own. That is better than no page.
 	_ = h.scanStrictLocks(ctx, page.prefix, func(info *quorumlock.LockInfo) { index.add(info) })
-	h.lastSpreadScan.Store(&spreadScan{prefix: page.prefix, index: index, finished: time.Now()})
+	h.rememberSpreads(page.prefix, index)
 	return index
 }
 

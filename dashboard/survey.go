@@ -49,15 +49,15 @@ func (h *handler) survey(ctx context.Context, slots []api.Slot) (_ surveyResult,
 	s, start := newSurvey(), time.Now()
 	s.knownSpreads = h.describeKnownSpreads(ctx)
 	cost, err := h.scanForSurvey(ctx, slots, s)
-	h.lastSpreadScan.Store(&spreadScan{index: s.foundSpreads, finished: time.Now()})
+	h.rememberSpreads("" /* prefix */, s.foundSpreads)
 	if hasNewMembers := !s.knownSpreads.includes(s.foundSpreads); hasNewMembers && ctx.Err() == nil {
 		// The scan has taken their keys for singletons. It has no order, so it may see a key before its spread.
-		again := newSurvey()
-		again.knownSpreads = s.foundSpreads
-		firstCost := cost
-		cost, err = h.scanForSurvey(ctx, slots, again)
-		cost += firstCost
-		s = again
+		found := s.foundSpreads
+		s = newSurvey()
+		s.knownSpreads = found
+		var secondCost time.Duration
+		secondCost, err = h.scanForSurvey(ctx, slots, s)
+		cost += secondCost
 	}
 	v := surveyResult{Overview: s.overview()}
 	v.ScannedAt = start
