@@ -131,7 +131,8 @@ func (c *spreadCase) note(system, where, note string, values map[string]float64)
 func (c *spreadCase) event(ctx context.Context, name string, cause func(context.Context) error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, eventLimit, fmt.Errorf("not at rest within %s", eventLimit))
 	defer cancel()
-	began, before := time.Now(), c.pods.totals()
+	began := time.Now()
+	before := c.pods.totals()
 	if err := cause(ctx); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
@@ -139,7 +140,14 @@ func (c *spreadCase) event(ctx context.Context, name string, cause func(context.
 	if err = errors.Join(err, c.pods.collect(ctx)); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	after, keys := c.pods.totals(), float64(c.size.keys)
+	c.noteEvent(name, began, before, counts)
+	return nil
+}
+
+// noteEvent notes the row of an event that has just ended. before has the totals at its start, and counts the keys on each pod.
+func (c *spreadCase) noteEvent(name string, began time.Time, before map[string]float64, counts []int) {
+	after := c.pods.totals()
+	keys := float64(c.size.keys)
 	values := map[string]float64{
 		"took_s":           time.Since(began).Seconds(),
 		"entries":          growth(before, after, "applied"),
@@ -162,7 +170,6 @@ func (c *spreadCase) event(ctx context.Context, name string, cause func(context.
 		note += "; the killed pod was a Raft " + c.killedRole
 	}
 	c.note(c.system, name, note, values)
-	return nil
 }
 
 // awaitRest waits until every key runs. It gives a spread some time to become even, too. It returns the keys on each pod.
@@ -205,7 +212,7 @@ func (c *spreadCase) update(ctx context.Context) error {
 			break
 		}
 		wait(ctx, p.minReady)
-		stops = append(stops, c.pods.delete(ctx, old, p.preStop))
+		stops = append(stops, c.pods.deleteAfter(ctx, old, p.preStop))
 	}
 	for _, stopped := range stops {
 		err = errors.Join(err, stopped())
@@ -240,7 +247,8 @@ func (c *spreadCase) idleBesideNoKeys(ctx context.Context) error {
 	wait(ctx, time.Until(from))
 
 	sets := []*podSet{c.pods, noKeys}
-	got, errs := make([]map[uint64]map[string]float64, len(sets)), make([]error, len(sets))
+	got := make([]map[uint64]map[string]float64, len(sets))
+	errs := make([]error, len(sets))
 	var measuring sync.WaitGroup
 	for i, set := range sets {
 		profile := c.bench.profileNamed(spreadJob, set.system, "idle", fmt.Sprint(c.size.pods))

@@ -53,7 +53,8 @@ func (s *podSet) add(ctx context.Context, n int) error {
 		if err := s.begin(s.lastID, s.dir); err != nil {
 			return err
 		}
-		added.members[s.lastID], added.child[s.lastID] = address, s.child[s.lastID]
+		added.members[s.lastID] = address
+		added.child[s.lastID] = s.child[s.lastID]
 	}
 	if err := s.changeList(func() { maps.Copy(s.members, added.members) }); err != nil {
 		return err
@@ -80,8 +81,8 @@ func (s *podSet) changeList(change func()) error {
 	return os.Rename(path+".new", path) // no pod reads half a list
 }
 
-// delete stops pods in the background, after a delay. The returned function waits until they have exited.
-func (s *podSet) delete(ctx context.Context, ids []uint64, delay time.Duration) (stopped func() error) {
+// deleteAfter stops pods in the background, after a delay. The returned function waits until they have exited.
+func (s *podSet) deleteAfter(ctx context.Context, ids []uint64, delay time.Duration) (stopped func() error) {
 	errs := make([]error, len(ids))
 	var stops sync.WaitGroup
 	for i, id := range ids {

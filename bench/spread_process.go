@@ -85,9 +85,9 @@ func tenants(n int) []string {
 }
 
 func (p *podSystem) lead(ctx context.Context, key string, _ *election.Term) error {
-	p.record(key, true)
+	p.record(key, true /* began */)
 	<-ctx.Done()
-	p.record(key, false)
+	p.record(key, false /* began */)
 	return nil
 }
 
@@ -144,14 +144,16 @@ func podLeadingTurn(_ context.Context, s system, _ order, values map[string]floa
 
 func podIdleTurn(ctx context.Context, s system, o order, values map[string]float64) error {
 	p := s.(*podSystem)
-	before, began := p.counters(), time.Now()
+	before := p.counters()
+	began := time.Now()
 	if percent, ok := restingPercent(ctx, o); ok {
 		values["cpu_percent"] = percent
 	}
 	after := p.counters()
 	values["entries_per_s"] = growth(before, after, "applied") / time.Since(began).Seconds()
 	values["commands"] = growth(before, after, "commands")
-	values["votes"], values["leads"] = after["votes"], after["leads"]
+	values["votes"] = after["votes"]
+	values["leads"] = after["leads"]
 	return ctx.Err()
 }
 
