@@ -1,19 +1,16 @@
 package main
 
 import (
-	"bytes"
 	"os"
-	"os/exec"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testing/exampletest"
 )
 
-// mainEnv makes the test binary act as the program, which saves a second build.
-const mainEnv = "QUORUMLOCK_INSTANCES_MAIN"
-
 func TestMain(m *testing.M) {
-	if os.Getenv(mainEnv) != "" || os.Getenv(instanceEnv) != "" {
+	if exampletest.IsProgram() || os.Getenv(instanceEnv) != "" {
 		main() // does not return
 	}
 	os.Exit(m.Run())
@@ -25,25 +22,11 @@ func TestShortStory(t *testing.T) {
 		t.Skip("waits for the grace period of a new cluster")
 	}
 	t.Parallel()
-	self, err := os.Executable()
-	require.NoError(t, err)
-	tmp := t.TempDir()
-	cmd := exec.Command(self, "-short")
-	cmd.Env = append(os.Environ(), mainEnv+"=1", "TMPDIR="+tmp)
-	out, err := cmd.CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	require.Regexp(t, `rolling update .* 3 running, 3 voting; moves of the singleton: 1,`, string(out))
-	require.Contains(t, string(out), "The audit HOLDS")
-	left, err := os.ReadDir(tmp)
-	require.NoError(t, err)
-	require.Empty(t, left)
+	out := exampletest.Run(t, "-short")
+	require.Regexp(t, `rolling update .* 3 running, 3 voting; moves of the singleton: 1,`, out)
+	require.Contains(t, out, "The audit HOLDS")
 }
 
 func TestUsage(t *testing.T) {
-	for _, args := range [][]string{{"-x"}, {"now"}} {
-		var stdout, stderr bytes.Buffer
-		require.Equal(t, exitUsage, run(args, &stdout, &stderr), args)
-		require.Empty(t, stdout.String())
-		require.NotEmpty(t, stderr.String())
-	}
+	exampletest.RequireUsageErrors(t, run, exitUsage)
 }

@@ -1,21 +1,18 @@
 package main
 
 import (
-	"bytes"
 	"os"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testing/exampletest"
 )
 
-// mainEnv makes the test binary act as the program, which saves a second build.
-const mainEnv = "QUORUMLOCK_SPREAD_MAIN"
-
 func TestMain(m *testing.M) {
-	if os.Getenv(mainEnv) != "" || os.Getenv(workerEnv) != "" {
+	if exampletest.IsProgram() || os.Getenv(workerEnv) != "" {
 		main() // does not return
 	}
 	os.Exit(m.Run())
@@ -27,16 +24,9 @@ func TestOnlyOneShareMoves(t *testing.T) {
 		t.Skip("waits for 30 s until a new process takes its share")
 	}
 	t.Parallel()
-	self, err := os.Executable()
-	require.NoError(t, err)
-	tmp := t.TempDir()
-	cmd := exec.Command(self)
-	cmd.Env = append(os.Environ(), mainEnv+"=1", "TMPDIR="+tmp)
-	output, err := cmd.CombinedOutput()
-	t.Logf("\n%s", output)
-	require.NoError(t, err)
+	output := exampletest.Run(t)
 
-	_, rest, _ := strings.Cut(string(output), "START worker 4")
+	_, rest, _ := strings.Cut(output, "START worker 4")
 	join, kill, _ := strings.Cut(rest, "KILL worker 1")
 	require.Equal(t, 3, strings.Count(join, "moves from"))
 	require.Equal(t, 3, strings.Count(join, "to worker 4"))
@@ -45,19 +35,10 @@ func TestOnlyOneShareMoves(t *testing.T) {
 	require.Equal(t, 3, strings.Count(kill, "moves from worker 1"))
 	require.Equal(t, 3, strings.Count(kill, "runs 4:"))
 	require.Contains(t, kill, "The check HOLDS")
-
-	left, err := os.ReadDir(tmp)
-	require.NoError(t, err)
-	require.Empty(t, left)
 }
 
 func TestUsage(t *testing.T) {
-	for _, args := range [][]string{{"-x"}, {"now"}} {
-		var stdout, stderr bytes.Buffer
-		require.Equal(t, exitUsage, run(args, &stdout, &stderr), args)
-		require.Empty(t, stdout.String())
-		require.NotEmpty(t, stderr.String())
-	}
+	exampletest.RequireUsageErrors(t, run, exitUsage)
 }
 
 func TestAudit(t *testing.T) {
