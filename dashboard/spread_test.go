@@ -184,6 +184,15 @@ func TestSpreadsInTroubleComeFirst(t *testing.T) {
 	})
 }
 
+func TestRefusedWatchIsNoMissingList(t *testing.T) {
+	withReplicas(t, 1, func(t *testing.T, nodes []*quorumlock.Node) {
+		join(t, nodes[0], "t/", spread.Report{State: spread.NoWatch, Keys: 1})
+		page := get(New(nodes[0], Options{}), "/elections").Body.String()
+		require.Contains(t, page, "cannot watch the locks")
+		require.NotContains(t, page, "no list of keys")
+	})
+}
+
 func TestHostileReportStaysText(t *testing.T) {
 	withReplicas(t, 1, func(t *testing.T, nodes []*quorumlock.Node) {
 		const evil = "\"><script>\u202e&x=#"

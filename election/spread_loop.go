@@ -206,8 +206,10 @@ func (l *spreadLoop) localState(now time.Time) (local spread.Local, established 
 		local.State = spread.Stopping
 	case healthErr != nil:
 		local.State = spread.Unhealthy
-	case local.List == nil, l.watch.isRefused.Load():
+	case local.List == nil:
 		local.State = spread.NoList
+	case l.watch.isRefused.Load():
+		local.State = spread.NoWatch
 	default:
 		local.State, established = l.seniority(now)
 	}

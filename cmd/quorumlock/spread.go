@@ -57,6 +57,8 @@ func formatShare(p api.SpreadProcess) string {
 	case "established":
 	case "no_list":
 		notes = append(notes, "no list of keys")
+	case "no_watch":
+		notes = append(notes, "cannot watch the locks")
 	default:
 		notes = append(notes, p.State)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"log/slog"
 	"strings"
 	"sync"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -52,6 +54,40 @@ func TestElectionsShowsASpreadInOneRow(t *testing.T) {
 
 		_, out, _ = tried(t, "status", "-url", url)
 		require.Contains(t, out, "no such tenant")
+	})
+}
+
+func TestElectionsTellsARefusedWatchFromAMissingList(t *testing.T) {
+	testenv.SkipSlow(t)
+	inBubble(t, func(t *testing.T) {
+		c := testcluster.Locktest(t, locktest.Config{Replicas: 1, Options: func(o *quorumlock.Options) { o.Owner = "web" }})
+		client, err := c.Client(t.Context(), quorumlock.Options{Owner: "watcher", Logger: slog.New(slog.DiscardHandler)})
+		require.NoError(t, err)
+		var running sync.WaitGroup
+		t.Cleanup(running.Wait)
+		for range 1100 { // more than a replica serves for one client
+			running.Go(func() {
+				for range client.Watch(t.Context(), "other/") {
+				}
+			})
+		}
+		time.Sleep(time.Second)
+
+		list := func(context.Context) ([]string, error) { return []string{"acme"}, nil }
+		failingList := func(context.Context) ([]string, error) { return nil, errors.New("no database") }
+		lead := func(ctx context.Context, _ string, _ *election.Term) error {
+			<-ctx.Done()
+			return nil
+		}
+		// Both calls end with the context.
+		running.Go(func() { _ = election.Spread(t.Context(), client.Node, "tenant/", list, lead) })
+		running.Go(func() { _ = election.Spread(t.Context(), c.Node(1), "tenant/", failingList, lead) })
+		url := serve(t, c.Node(1)).URL
+		time.Sleep(5 * time.Second)
+		synctest.Wait()
+
+		_, out, errs := tried(t, "elections", "-url", url)
+		require.Contains(t, out, "watcher: 0 (cannot watch the locks), web: 0 (no list of keys)", errs)
 	})
 }
 

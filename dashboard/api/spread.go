@@ -19,7 +19,7 @@ type Spread struct {
 type SpreadProcess struct {
 	Session string `json:"session"`
 	Owner   string `json:"owner"`
-	State   string `json:"state"`   // established, new, restarted, no_list, unhealthy or stopping; later versions may have more
+	State   string `json:"state"`   // established, new, restarted, no_list, no_watch, unhealthy or stopping; later versions may have more
 	Held    int    `json:"held"`    // keys that the process holds, including failing keys
 	Failing int    `json:"failing"` // keys whose function keeps failing in the process
 }

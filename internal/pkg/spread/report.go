@@ -25,7 +25,8 @@ const (
 	Established State = "established" // it has been a member for a while, and accepts all keys
 	New         State = "new"         // it accepts the keys of members that stop
 	Restarted   State = "restarted"   // like New, but its former process has crashed, so it is the last choice
-	NoList      State = "no_list"     // it has not read its list of keys yet, or cannot watch the locks
+	NoList      State = "no_list"     // it has not read its list of keys yet
+	NoWatch     State = "no_watch"    // its watch of the locks is refused
 	Unhealthy   State = "unhealthy"   // its health check fails
 	Stopping    State = "stopping"    // it is giving its keys away
 )
