@@ -8,6 +8,13 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
+// The values of api.SpreadProcess.State that the table does not show as they are.
+const (
+	stateEstablished = "established"
+	stateNoList      = "no_list"
+	stateNoWatch     = "no_watch"
+)
+
 // formatSpreadRow returns the row of "quorumlock elections" for the shared lock of a spread. It fills the columns of an
 // election, so that the table stays the same for the scripts that read it.
 func formatSpreadRow(l api.Lock) string {
@@ -54,10 +61,10 @@ func formatKeyNames(keys []string, total int) string {
 func formatShare(p api.SpreadProcess) string {
 	var notes []string
 	switch p.State {
-	case "established":
-	case "no_list":
+	case stateEstablished:
+	case stateNoList:
 		notes = append(notes, "no list of keys")
-	case "no_watch":
+	case stateNoWatch:
 		notes = append(notes, "cannot watch the locks")
 	default:
 		notes = append(notes, p.State)
