@@ -29,7 +29,7 @@ hide_system_directories() {
 }
 
 isolate() {
-	local setting controller
+	local controller
 	ip link set lo up
 	ip link add pods address 02:00:00:00:00:01 type bridge # without a fixed MAC address, it would change with the pods
 	ip address add $host/16 dev pods
@@ -37,11 +37,6 @@ isolate() {
 	echo "nameserver $host" >"$state/resolv.conf"
 	mount --bind "$state/resolv.conf" /etc/resolv.conf
 	hide_system_directories
-	# A kubelet changes these for the whole machine. Here it changes copies.
-	for setting in vm/{overcommit_memory,panic_on_oom} kernel/{panic,panic_on_oops,keys/root_maxkeys,keys/root_maxbytes}; do
-		cat "/proc/sys/$setting" >"$state/${setting##*/}"
-		mount --bind "$state/${setting##*/}" "/proc/sys/$setting"
-	done
 	# A kubelet collects statistics of its own cgroup and all below it, which must not be the whole machine's.
 	for controller in cpu cpuacct; do
 		[ ! -d "/sys/fs/cgroup/$controller/$cgroup" ] || echo 0 >"/sys/fs/cgroup/$controller/$cgroup/daemons/cgroup.procs"
@@ -82,11 +77,23 @@ configure_network() {
 	END
 }
 
+# A kubelet changes these settings for the whole machine. Here it changes copies in DIRECTORY, which no other node may share:
+# unlike a real setting, a file is empty while it is being written, and a kubelet that reads it then exits.
+hide_kernel_settings() { # DIRECTORY
+	local setting copy
+	for setting in vm/{overcommit_memory,panic_on_oom} kernel/{panic,panic_on_oops,keys/root_maxkeys,keys/root_maxbytes}; do
+		copy=$1/${setting##*/}
+		cat "/proc/sys/$setting" >"$copy"
+		mount --bind "$copy" "/proc/sys/$setting"
+	done
+}
+
 # run_node NUMBER [ZONE] runs a containerd and a kubelet. It needs a mount namespace of its own.
 run_node() {
 	local name=node$1 home=$state/node$1 archive
 	hide_system_directories
 	mkdir "$home"
+	hide_kernel_settings "$home"
 	cat >"$home/containerd.toml" <<-END
 		version = 2
 		root = "/var/lib/containerd" # in memory, since the end of each container syncs this file system
