@@ -6,6 +6,7 @@ set -euo pipefail
 dir=$1 cgroup=$2 images=$3 nodes=$4
 shift 4
 state=$dir/state logs=$dir/logs
+scripts=$(dirname "$0")
 host=10.99.0.1 # the address of the control plane, the name server and all nodes
 zones=(eu-1a eu-1b eu-1c)
 [ "$nodes" -gt 1 ] || zones=('') # a laptop's cluster has no zone label
@@ -13,11 +14,17 @@ export KUBECONFIG=$state/kubeconfig KUBECACHEDIR=$state/kubecache
 export GOGC=400 # there is more memory than processor time
 unset {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
 
-daemon() { "${@:2}" >"$logs/$1.log" 2>&1 </dev/null & }
+daemon() { "$scripts/daemon.sh" "$dir" "$@" & } # NAME COMMAND...
 
-await() {
-	until "$@" >/dev/null 2>&1; do
-		[ $SECONDS -lt 180 ] || { echo "Kubernetes did not start: this still fails: $*" >&2; exit 1; }
+await() { # WHAT COMMAND...
+	local what=$1 output
+	shift
+	until output=$("$@" 2>&1); do
+		if [ $SECONDS -ge 180 ]; then
+			echo "Kubernetes did not start in $SECONDS s: waited in vain until $what. The last output of \"$*\" was:" >&2
+			echo "$output" >&2
+			exit 1
+		fi
 		sleep 0.5
 	done
 }
@@ -61,7 +68,7 @@ start_control_plane() {
 		--cert-dir "$state/pki" --token-auth-file "$state/tokens" --authorization-mode RBAC --service-cluster-ip-range 10.96.0.0/16 \
 		--service-account-issuer https://kubernetes.default.svc --service-account-key-file "$key" --service-account-signing-key-file "$key" \
 		--kubelet-preferred-address-types InternalIP --enable-priority-and-fairness=false --feature-gates PodTopologyLabelsAdmission=true
-	await kubectl get --raw /readyz
+	await "the API server is ready" kubectl get --raw /readyz
 	daemon controllers kube-controller-manager --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0 \
 		--service-account-private-key-file "$key" --root-ca-file "$state/pki/apiserver.crt" --flex-volume-plugin-dir "$state/plugins"
 	daemon scheduler kube-scheduler --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0
@@ -129,12 +136,13 @@ run_node() {
 		evictionHard: {memory.available: 1Mi, nodefs.available: 1Mi, imagefs.available: 1Mi}
 	END
 	daemon "$name-containerd" containerd --config "$home/containerd.toml"
-	await ctr version
+	await "the containerd of $name answers" ctr version
+	shopt -s nullglob # a test of the sandbox itself needs no image
 	for archive in "$images"/*.tar; do
 		ctr --namespace k8s.io images import "$archive"
 		ctr --namespace k8s.io images tag "registry.example/$(basename "$archive" .tar)":{1,2} # for updates
 	done
-	await kubectl get --raw /readyz
+	await "the API server is ready" kubectl get --raw /readyz
 	exec kubelet --config "$home/kubelet.yaml" --kubeconfig "$KUBECONFIG" --root-dir /var/lib/kubelet --cert-dir "$home/pki" \
 		--housekeeping-interval 1m --hostname-override "$name" --node-ip $host ${2:+--node-labels "topology.kubernetes.io/zone=$2"}
 }
@@ -142,7 +150,7 @@ run_node() {
 start_nodes() {
 	local number
 	for number in $(seq "$nodes"); do
-		daemon "node$number-kubelet" unshare --mount bash -euc "$(declare -p state logs host cgroup images; declare -f)
+		daemon "node$number-kubelet" unshare --mount bash -euc "$(declare -p dir state scripts host cgroup images; declare -f)
 			run_node $number ${zones[number % ${#zones[@]}]}"
 	done
 }
@@ -172,21 +180,51 @@ create_volumes() {
 	} | kubectl create --filename - >/dev/null
 }
 
-# A node has a taint until it is ready.
-all_nodes_schedulable() { [ "$(kubectl get nodes --output jsonpath='{range .items[*]}ok{.spec.taints}{"\n"}{end}' | grep -cx ok)" -eq "$nodes" ]; }
+# A node has a taint until it is ready. This prints the nodes that are missing or have a taint.
+all_nodes_schedulable() {
+	local registered number line status=0
+	registered=$(kubectl get nodes --output jsonpath='{range .items[*]}{.metadata.name}:{.spec.taints[*].key}{"\n"}{end}') || return
+	for number in $(seq "$nodes"); do
+		line=$(grep "^node$number:" <<<"$registered") || line="node$number has not registered"
+		if [ "$line" != "node$number:" ]; then
+			echo "$line"
+			status=1
+		fi
+	done
+	return $status
+}
 
-isolate
-configure_network
-start_control_plane
-start_nodes
-create_volumes
-kubectl label namespace default pod-security.kubernetes.io/enforce=restricted >/dev/null
-await all_nodes_schedulable
-await kubectl get serviceaccount default
-echo "Kubernetes is up after $SECONDS s, with $nodes node(s)"
+start_kubernetes() {
+	configure_network
+	start_control_plane
+	start_nodes
+	create_volumes
+	kubectl label namespace default pod-security.kubernetes.io/enforce=restricted >/dev/null
+	await "all nodes are schedulable" all_nodes_schedulable
+	await "the default service account exists" kubectl get serviceaccount default
+	await "the proxy of the API server answers" kubectl --server http://127.0.0.1:8001 get --raw /readyz
+	echo "Kubernetes is up after $SECONDS s, with $nodes node(s)"
+}
 
-# Not by exec: this shell reaps the orphans of the namespace.
-QUORUMLOCK_TEST_KUBERNETES=$dir "$@" || {
-	kubectl get pods,endpointslices,events --all-namespaces --output wide >"$logs/objects.log" 2>&1
+run_command() {
+	QUORUMLOCK_TEST_KUBERNETES=$dir "$@" || {
+		kubectl get pods,endpointslices,events --all-namespaces --output wide >"$logs/objects.log" 2>&1
+		exit 1
+	}
+}
+
+# daemon.sh writes to this pipe when its daemon has exited.
+await_failure() {
+	cat "$state/failure" >&2
 	exit 1
 }
+
+isolate
+mkfifo "$state/failure"
+await_failure &
+{
+	start_kubernetes
+	run_command "$@"
+} &
+# The first job to end decides. Meanwhile this shell reaps the orphans of the namespace, and its exit ends all other processes.
+wait -n

@@ -17,6 +17,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -89,22 +90,24 @@ func (c *cluster) startNameServer(cache time.Duration) {
 	}
 	config := filepath.Join(c.dir, "state", "Corefile")
 	require.NoError(c, os.WriteFile(config, []byte(".:53 {\n"+plugins+"}\n"), 0o600))
-	log, err := os.OpenFile(filepath.Join(c.dir, "logs", "coredns.log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
-	require.NoError(c, err)
-	defer log.Close()
-	server := exec.Command("coredns", "-conf", config)
-	server.Stdout, server.Stderr = log, log
-	require.NoError(c, server.Start())
-	c.nameServer = server
+	c.nameServer = c.startDaemon("coredns", "coredns", "-conf", config)
 	c.await("the name server answers", func() bool { return len(c.lookUp("kubernetes")) > 0 })
 }
 
 func (c *cluster) stopNameServer() {
 	if c.nameServer != nil {
-		_ = c.nameServer.Process.Kill()
+		_ = c.nameServer.Process.Signal(syscall.SIGTERM)
 		_ = c.nameServer.Wait()
 		c.nameServer = nil
 	}
+}
+
+// startDaemon starts a program whose exit fails the sandbox. SIGTERM to the returned process stops it without a failure.
+func (c *cluster) startDaemon(name string, command ...string) *exec.Cmd {
+	c.Helper()
+	daemon := exec.Command("./daemon.sh", append([]string{c.dir, name}, command...)...)
+	require.NoError(c, daemon.Start())
+	return daemon
 }
 
 // lookUp returns the addresses of a Service as the pods get them, or none if the lookup fails.

@@ -5,8 +5,9 @@
 #   sandbox.sh IMAGES NODES COMMAND...
 #
 # IMAGES is a directory with archives from images.sh. If the command fails, the logs of Kubernetes and of all pods are kept.
+# The sandbox also fails as soon as one of its daemons exits.
 set -euo pipefail
-limit=20m
+limit=1200 # seconds
 images=$(realpath "$1") nodes=$2
 shift 2
 dir=$(mktemp -d -t quorumlock-kubernetes.XXXXXX)
@@ -51,4 +52,8 @@ done
 # In the background, since bash runs a trap only between commands or during wait.
 timeout --signal KILL $limit unshare --net --mount --pid --mount-proc --fork --kill-child \
 	bash "$(dirname "$0")/boot.sh" "$dir" "$cgroup" "$images" "$nodes" "$@" &
-wait $!
+wait $! || {
+	status=$?
+	[ $SECONDS -lt $limit ] || echo "waited $limit s in vain until this command ends: $*" >&2
+	exit $status
+}

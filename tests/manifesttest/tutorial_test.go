@@ -58,12 +58,18 @@ type database struct{ url string }
 // startPostgres starts a PostgreSQL that the pods reach. It ends with the sandbox, whose /var/lib is in memory.
 func (c *cluster) startPostgres() database {
 	c.Helper()
-	c.shell("/", `bin=$(dirname "$(ls /usr/lib/postgresql/*/bin/initdb | tail -n 1)") data=/var/lib/postgres
+	const data = "/var/lib/postgres"
+	versions, _ := filepath.Glob("/usr/lib/postgresql/*/bin")
+	require.NotEmpty(c, versions, "PostgreSQL is not installed")
+	bin := versions[len(versions)-1]
+	c.shell("/", fmt.Sprintf(`bin=%s data=%s
 		install -d -o postgres "$data"
 		runuser -u postgres -- "$bin/initdb" --no-sync --auth trust "$data"
-		echo "host all all samenet trust" >>"$data/pg_hba.conf"
-		runuser -u postgres -- "$bin/pg_ctl" start --wait -D "$data" -l "$data/log" -o "-k $data -h `+nameServerHost+`"`)
-	return database{"postgres://postgres@" + net.JoinHostPort(nameServerHost, "5432") + "/postgres"}
+		echo "host all all samenet trust" >>"$data/pg_hba.conf"`, bin, data))
+	c.startDaemon("postgres", "env", "-C", data, "runuser", "-u", "postgres", "--", bin+"/postgres", "-D", data, "-k", data, "-h", nameServerHost)
+	db := database{"postgres://postgres@" + net.JoinHostPort(nameServerHost, "5432") + "/postgres"}
+	c.await("PostgreSQL answers", func() bool { return db.count("SELECT 1") == 1 })
+	return db
 }
 
 // count runs a statement, and returns the number that it selects, or 0.
