@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"os"
+	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,6 +13,9 @@ import (
 )
 
 func TestFailedDiskShowsAtEveryInstance(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows cannot rename a directory that has open files")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		c := namedInstances(t, 3)
 		victim := c.Voters()[1]

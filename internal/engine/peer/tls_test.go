@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -526,6 +527,9 @@ func TestLoadCertificatesListsEveryFault(t *testing.T) {
 
 // A secret of Kubernetes is replaced by one rename, of a link.
 func TestFilesBehindALink(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows cannot rename a link over a link to a directory")
+	}
 	ca := newCA(t, "ca")
 	dir := t.TempDir()
 	for _, name := range []string{"first", "second"} {
