@@ -126,7 +126,6 @@ func TestDeprecatedMembershipChanges(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, members, 5)
 		for _, m := range members {
-			//lint:ignore SA1019 this field is what is tested
 			require.Equal(t, m.ID == 2, m.Leader, "replica %d", m.ID)
 		}
 

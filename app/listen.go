@@ -26,7 +26,7 @@ func listenAndServe(server *http.Server) error {
 // server without a TLSConfig. That is typical of servers for unencrypted HTTP/2.
 func tlsConfigIsHTTP2Default(server *http.Server) bool {
 	c := server.TLSConfig.Clone()
-	//lint:ignore SA1019 http2.ConfigureServer sets it
+	//nolint:staticcheck // SA1019: http2.ConfigureServer sets it
 	c.NextProtos, c.PreferServerCipherSuites = nil, false
 	return server.TLSNextProto["h2"] != nil && reflect.DeepEqual(c, new(tls.Config))
 }

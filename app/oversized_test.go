@@ -89,7 +89,7 @@ func callWithOversizedText(ctx context.Context, n *quorumlock.Node) map[string]e
 		"AcquireAll":   errorOf(n.AcquireAll(ctx, []string{oversized, quorumlock.FastPrefix + oversized})),
 		"Value":        errorOf(n.Acquire(ctx, "a", quorumlock.Value(oversized))),
 		"Owner":        errorOf(n.OpenSession(ctx, quorumlock.Owner(oversized))),
-		//lint:ignore SA1019 programs of earlier releases call this
+		//nolint:staticcheck // SA1019: programs of earlier releases call this
 		"Unlock":          panicOf(func() { n.Locker(oversized, nil).Unlock() }),
 		"Describe":        errorOf(n.Describe(ctx, oversized)),
 		"ClaimTick":       errorOf(n.ClaimTick(ctx, oversized, 1)),

@@ -1,7 +1,5 @@
 package dashboard
 
-//lint:file-ignore SA1019 this file fills the deprecated fields
-
 import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"

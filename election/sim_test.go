@@ -460,8 +460,8 @@ func TestElectionMistakes(t *testing.T) {
 		n, ctx := x.Node(1), simtest.Soon(t)
 		require.ErrorIs(t, election.Run(ctx, n, "", until), &quorumlock.InvalidError{What: "name"})
 		require.ErrorIs(t, election.Run(ctx, n, "lead", until, election.Value("\xff")), &quorumlock.InvalidError{What: "Value"})
-		//lint:ignore SA1012 that is what is tested
-		require.ErrorIs(t, election.Run(nil, n, "lead", until), &quorumlock.InvalidError{What: "ctx"}) //nolint
+		//nolint:staticcheck // SA1012: that is what is tested
+		require.ErrorIs(t, election.Run(nil, n, "lead", until), &quorumlock.InvalidError{What: "ctx"})
 		_, err := election.Campaign(ctx, n, "")
 		require.ErrorIs(t, err, &quorumlock.InvalidError{What: "name"})
 		_, err = election.LeaderOf(ctx, n, "")

@@ -1,7 +1,5 @@
 package tracing_test
 
-//lint:file-ignore SA1019 these are the tests of the deprecated names
-
 import (
 	"testing"
 	"testing/synctest"

@@ -1,7 +1,5 @@
 package main
 
-//lint:file-ignore SA1019 this file translates between the deprecated fields and the current ones
-
 import (
 	"slices"
 	"strconv"

@@ -1,7 +1,5 @@
 package main
 
-//lint:file-ignore SA1019 these are the tests of the deprecated names
-
 import (
 	"encoding/json"
 	"io"

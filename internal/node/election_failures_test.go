@@ -52,7 +52,7 @@ func TestErrorTextMasksCredentials(t *testing.T) {
 		require.Equal(t, want, PublicErrorText(errors.New(text)))
 	}
 
-	//lint:ignore SA1007 the error is what is tested
+	//nolint:staticcheck // SA1007: the error is what is tested
 	_, err := url.Parse("postgres://app:hunter2/x@db")
 	require.NotContains(t, PublicErrorText(err), "hunter2")
 }

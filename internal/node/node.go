@@ -177,12 +177,12 @@ func (n *Node) roleStatus() (s locktype.Status, report health.Report) {
 // fillDeprecated derives the deprecated fields from Groups and Voters.
 func fillDeprecated(s *locktype.Status) {
 	first := s.Groups[0]
-	//lint:ignore SA1019 programs of earlier releases read this
+	//nolint:staticcheck // SA1019: programs of earlier releases read this
 	s.Leader, s.Term, s.Applied, s.Members = first.Leader, first.Term, first.Applied, maps.Clone(s.Voters)
 	for _, g := range s.Groups {
-		//lint:ignore SA1019 programs of earlier releases read this
+		//nolint:staticcheck // SA1019: programs of earlier releases read this
 		s.Locks += g.Locks
-		//lint:ignore SA1019 programs of earlier releases read this
+		//nolint:staticcheck // SA1019: programs of earlier releases read this
 		s.Token = max(s.Token, g.Token)
 	}
 }

@@ -13,6 +13,5 @@ func TestDeprecatedStatusSummarizesGroups(t *testing.T) {
 		{Leader: 1, Term: 2, Applied: 3, Locks: 4, Token: 5}, {Leader: 6, Locks: 7, Token: 80}, {Token: 9},
 	}}
 	fillDeprecated(&s)
-	//lint:ignore SA1019 these fields are what is tested
 	require.Equal(t, locktype.Status{Voters: s.Voters, Groups: s.Groups, Members: s.Voters, Leader: 1, Term: 2, Applied: 3, Locks: 11, Token: 80}, s)
 }

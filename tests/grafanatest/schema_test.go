@@ -23,7 +23,7 @@ const file = "../../metrics/grafana.json"
 
 // A classic dashboard is of the schema that every Grafana imports.
 //
-//lint:ignore SA1019 the one that is to come after it is not for older ones
+//nolint:staticcheck // SA1019: the one that is to come after it is not for older ones
 type classic = dashboard.Dashboard
 
 // A strictDecoder refuses a field that is not known, one of a wrong type, and one that lacks.

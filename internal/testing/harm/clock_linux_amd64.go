@@ -40,7 +40,7 @@ func (p *period) at(b bearing, then int64) int64 {
 var (
 	wallAhead atomic.Int64 // seconds
 	course    atomic.Pointer[period]
-	//lint:ignore U1000 the assembly uses it
+	//nolint:unused // the assembly uses it
 	latest [2]int64 // the monotonic clock, and the boot clock
 )
 

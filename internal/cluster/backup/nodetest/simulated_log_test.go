@@ -185,7 +185,7 @@ func TestBackupThatIsGivenUp(t *testing.T) {
 			full := errors.New("no space left on device")
 			require.ErrorIs(t, backup(simtest.Soon(t), testenv.BrokenWriter{Err: full}), full)
 		}
-		//lint:ignore SA1012 that is what is tested
+		//nolint:staticcheck // SA1012: that is what is tested
 		require.ErrorIs(t, nodes[1].Admin().Backup(nil, &w), simtest.Invalid("ctx"))
 		probe.View(nodes[1], 0, func(state lockfsm.View) { require.Zero(t, state.SnapshotsInProgress()) })
 		require.NoError(t, nodes[2].Close())

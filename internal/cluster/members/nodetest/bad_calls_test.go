@@ -26,8 +26,8 @@ func TestMembersBadCalls(t *testing.T) {
 		_, err := nodes[1].Admin().Members(gone)
 		require.ErrorIs(t, err, context.Canceled)
 		require.ErrorIs(t, nodes[1].Admin().TransferLeadership(gone, 2), context.Canceled)
-		//lint:ignore SA1012 that is what is tested
-		_, err = nodes[1].Admin().Members(nil) //nolint
+		//nolint:staticcheck // SA1012: that is what is tested
+		_, err = nodes[1].Admin().Members(nil)
 		require.ErrorIs(t, err, simtest.Invalid("ctx"))
 		now, nowTerm := probe.Engine(nodes[2], 0).Leader()
 		require.Equal(t, []uint64{leader, term}, []uint64{now, nowTerm})

@@ -56,8 +56,8 @@ func TestMembersChangeRefused(t *testing.T) {
 		for _, err := range []error{n.Admin().AddReplica(gone, 9, "sim:9"), n.Admin().RemoveReplica(gone, 2), n.Admin().ReplaceReplica(gone, quorumlock.Replacement{Dead: 2, ID: 9, Address: "sim:9"})} {
 			refused(context.Canceled, err)
 		}
-		//lint:ignore SA1012 that is what is tested
-		refused(simtest.Invalid("ctx"), n.Admin().RemoveReplica(nil, 2)) //nolint
+		//nolint:staticcheck // SA1012: that is what is tested
+		refused(simtest.Invalid("ctx"), n.Admin().RemoveReplica(nil, 2))
 
 		// With two of five cut off, three are left, and all are needed.
 		s.Cut(4, 5)
