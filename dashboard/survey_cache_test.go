@@ -55,7 +55,7 @@ func TestSlowSurveyOutlivesItsPage(t *testing.T) {
 // page reuse its result for long, so the first look at the page comes at various times after the crash.
 func TestFirstPageFollowsASingletonWhoseReplicaDies(t *testing.T) {
 	waited := false
-	for round := range testenv.Sized(6, 1) {
+	for round := range testenv.Sized(t, 6, 1) {
 		firstLook := time.Duration(round) * time.Second
 		crashLeader := round%3 == 1 // not always: the slots may move before a page sees a quorum again
 		synctest.Test(t, func(t *testing.T) {

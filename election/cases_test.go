@@ -31,7 +31,7 @@ func TestElectionIsLostAndRegainedAgainAndAgain(t *testing.T) {
 			players[id] = s.run(x, id, until)
 		}
 		leads := make(map[uint64]int)
-		cycles := testenv.Sized(100, 20)
+		cycles := testenv.Sized(t, 100, 20)
 		for cycle := range cycles {
 			last := s.last()
 			leads[last.replica]++
@@ -71,7 +71,7 @@ func TestElectionIsLostAndRegainedAgainAndAgain(t *testing.T) {
 // In kubernetes/kubernetes#67651, terms overlapped among 10,000 candidates.
 func TestElectionWithManyCandidates(t *testing.T) {
 	playing(t, func(t *testing.T, x *simtest.Sim, s *stage) {
-		candidates := testenv.Sized(1000, 300)
+		candidates := testenv.Sized(t, 1000, 300)
 		var all sync.WaitGroup
 		for i := range candidates {
 			id := uint64(1 + i%5)

@@ -390,7 +390,7 @@ func TestCronAfterAFoundingWithoutSurvivors(t *testing.T) {
 
 func TestManyJobsAreIdleAndSpread(t *testing.T) {
 	withJob(t, func(t *testing.T, _ *simtest.Sim, _ *cronJob, nodes []*quorumlock.Node) {
-		jobs := testenv.Sized(1000, 150)
+		jobs := testenv.Sized(t, 1000, 150)
 		entriesUntil := func(s int) uint64 {
 			before := nodes[0].Status().Groups[0].Applied
 			advanceTo(s)

@@ -57,19 +57,19 @@ func stopAll(t *testing.T, players map[uint64]*player) {
 
 // startOrders returns orders in which five processes start: each process first, and so the leader, with the others
 // ascending and descending.
-func startOrders() (orders [][]uint64) {
+func startOrders(t *testing.T) (orders [][]uint64) {
 	for first := uint64(1); first <= 5; first++ {
 		rest := slices.DeleteFunc([]uint64{1, 2, 3, 4, 5}, func(id uint64) bool { return id == first })
 		orders = append(orders, append([]uint64{first}, rest...))
 		slices.Reverse(rest)
 		orders = append(orders, append([]uint64{first}, rest...))
 	}
-	return orders[:testenv.Sized(len(orders), 2)]
+	return orders[:testenv.Sized(t, len(orders), 2)]
 }
 
 // A StatefulSet restarts its pods from last to first, one at a time and under the same replica IDs.
 func TestPreferNewestInAStatefulSet(t *testing.T) {
-	for _, order := range startOrders() {
+	for _, order := range startOrders(t) {
 		t.Run(fmt.Sprint(order), func(t *testing.T) {
 			playing(t, func(t *testing.T, x *simtest.Sim, s *stage) {
 				players := make(map[uint64]*player)
@@ -96,7 +96,7 @@ func TestPreferNewestInAStatefulSet(t *testing.T) {
 
 // A Deployment starts a new pod before it stops an old one, so the first handover already finds a new pod.
 func TestPreferNewestWithSurge(t *testing.T) {
-	for _, order := range startOrders() {
+	for _, order := range startOrders(t) {
 		t.Run(fmt.Sprint(order), func(t *testing.T) {
 			simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, _ *simtest.Links, client func() *quorumlock.Node) {
 				s, players := &stage{t: t}, make(map[uint64]*player)

@@ -187,7 +187,7 @@ func leader(t *testing.T, x *simtest.Sim, on uint64) uint64 {
 // of twelve nodes claimed leadership at once.
 func TestElectionUnderFaults(t *testing.T) {
 	runs, terms := 0, 0
-	for _, seed := range simtest.Seeds(t, testenv.Sized(60, 3)) {
+	for _, seed := range simtest.Seeds(t, testenv.Sized(t, 60, 3)) {
 		ok := t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { terms += electionSim(t, seed) })
 		})

@@ -34,7 +34,7 @@ func TestLeasesFollowSimulatedTime(t *testing.T) {
 		client, err := c.Client(soon(t), quorumlock.Options{})
 		require.NoError(t, err)
 		holds := []*quorumlock.Hold{acquire(t, c.Node(1), "node"), acquire(t, client.Node, "client")}
-		time.Sleep(time.Duration(testenv.Sized(10, 2)) * locktest.DefaultSessionTTL)
+		time.Sleep(time.Duration(testenv.Sized(t, 10, 2)) * locktest.DefaultSessionTTL)
 		for _, h := range holds {
 			require.NoError(t, h.Validate(soon(t)), h.Name())
 		}
@@ -75,7 +75,7 @@ func TestClientFaults(t *testing.T) {
 func TestConcurrentCallsLetTimePass(t *testing.T) {
 	t.Parallel()
 	inBothDeployments(t, 3, func(t *testing.T, conf locktest.Config) {
-		conf.Options = func(o *quorumlock.Options) { o.Groups = testenv.Sized(2, 1) }
+		conf.Options = func(o *quorumlock.Options) { o.Groups = testenv.Sized(t, 2, 1) }
 		c := locktest.New(t, conf)
 		acquire(t, c.Node(1), "x")
 		c.SlowDisk(1, 200*time.Millisecond)

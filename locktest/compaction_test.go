@@ -36,7 +36,7 @@ func testCrashesAmidCompactionByBytes(t *testing.T) {
 	var kept []*quorumlock.Hold
 	var newest fencing.Token
 	snapshots := make(map[uint64]bool)
-	for round := 0; len(snapshots) < testenv.Sized(7, 2); round++ {
+	for round := 0; len(snapshots) < testenv.Sized(t, 7, 2); round++ {
 		var load sync.WaitGroup
 		for caller := range 4 {
 			load.Go(func() { churn(t, node, caller, value) })

@@ -239,7 +239,7 @@ func TestListedMajorityPreventsAFounding(t *testing.T) {
 			c := newSimulatedCluster(t, locktest.Config{Instances: 3})
 			silence(t, c)
 			added := c.Node(add(t, c))
-			_, err := added.Acquire(testenv.Within(t, time.Duration(testenv.Sized(15, 7))*time.Second), "x")
+			_, err := added.Acquire(testenv.Within(t, time.Duration(testenv.Sized(t, 15, 7))*time.Second), "x")
 			require.ErrorIs(t, err, quorumlock.ErrNoQuorum)
 			require.ErrorContains(t, err, "every address in the discovery list must respond")
 			lose(t, c, 2, 3)

@@ -224,7 +224,7 @@ func testPowerLossOfAMajorityLosesNoGrant(t *testing.T) {
 	c := newSimulatedCluster(t, locktest.Config{Options: lasting})
 	holds := make(map[string]*quorumlock.Hold)
 	var newest fencing.Token
-	for i := range testenv.Sized(40, 8) {
+	for i := range testenv.Sized(t, 40, 8) {
 		name := fmt.Sprintf("account/%d", i)
 		h, err := c.Node(uint64(4+i%2)).Acquire(soon(t), name)
 		require.NoError(t, err)

@@ -39,7 +39,7 @@ func TestLeaderAndTargetShutDownTogether(t *testing.T) {
 	const ms = time.Millisecond
 	offsets := []time.Duration{2 * ms, -ms, 0, 4 * ms, 6 * ms, 8 * ms, 12 * ms, 30 * ms}
 	for _, leaders := range [][]uint64{{1}, {1, 2, 1}} {
-		for _, offset := range offsets[:testenv.Sized(len(offsets), 1)] {
+		for _, offset := range offsets[:testenv.Sized(t, len(offsets), 1)] {
 			t.Run(fmt.Sprintf("leaders %v, target after %v", leaders, offset), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := settledCluster(t, leaders...)

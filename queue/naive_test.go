@@ -327,7 +327,7 @@ func TestQueuesAgainstNaive(t *testing.T) {
 	missing := func() bool {
 		return slices.ContainsFunc(rare, func(what string) bool { return p.met[what] == 0 })
 	}
-	for step := 0; step < testenv.Sized(30_000, 10_000) || missing() && step < 1_000_000; step++ {
+	for step := 0; step < testenv.Sized(t, 30_000, 10_000) || missing() && step < 1_000_000; step++ {
 		p.step()
 		p.settle()
 		p.same()

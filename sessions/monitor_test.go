@@ -207,7 +207,7 @@ func TestMonitorAgainstDefinition(t *testing.T) {
 	}
 	var leading bool
 	var since, looked time.Time
-	for range testenv.Sized(50_000, 15_000) {
+	for range testenv.Sized(t, 50_000, 15_000) {
 		switch k := rnd.IntN(100); {
 		case k == 0:
 			c.monitor.Lead(c.now)

@@ -165,7 +165,7 @@ func TestRegistryAgainstNaive(t *testing.T) {
 	rnd := testenv.Rand(t, 0)
 	var r Registry
 	n := naiveRegistry{map[uint64]uint64{}, map[uint64]uint64{}, map[uint64]uint64{}, nil}
-	for range testenv.Sized(50_000, 15_000) {
+	for range testenv.Sized(t, 50_000, 15_000) {
 		replica, epoch, seq := 1+rnd.Uint64N(3), 1+rnd.Uint64N(40), 1+rnd.Uint64N(5)
 		if rnd.IntN(10) > 0 {
 			epoch = max(n.epoch[replica], 1)

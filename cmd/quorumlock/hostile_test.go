@@ -111,7 +111,7 @@ func TestNothingOfOthersReachesTheTerminalRaw(t *testing.T) {
 			}
 			inBubble(t, func(t *testing.T) {
 				statuses := []int{http.StatusOK, http.StatusAccepted, http.StatusBadRequest, http.StatusServiceUnavailable}
-				for _, status := range statuses[:testenv.Sized(len(statuses), 1)] {
+				for _, status := range statuses[:testenv.Sized(t, len(statuses), 1)] {
 					for _, args := range [][]string{
 						{"status"}, {"members"}, {"locks"}, {"lock", "x"}, {"lock", s}, {"sessions"}, {"sessions", s}, {"jobs"}, {"watch"}, {"watch", s},
 						{"clients"}, {"elections"}, {"busiest"}, {"force-release", s}, {"force-release", s, "1"}, {"yield", "-wait", "0s", s}, {"close-session", s}, {"members", "remove", "1"},

@@ -21,7 +21,7 @@ func TestRequestTableAgainstMap(t *testing.T) {
 		delete(naive, seq)
 	}
 	seq, longest := uint64(0), 0
-	for range testenv.Sized(200, 20) {
+	for range testenv.Sized(t, 200, 20) {
 		gap, staying, want := 1+rnd.Uint64N(5), rnd.IntN(10), rnd.IntN(1<<rnd.IntN(12))
 		for range 1_000 {
 			seq += 1 + rnd.Uint64N(gap)
@@ -64,7 +64,7 @@ func TestRequestTableForgetsWhatIsGone(t *testing.T) {
 	var table requestTable
 	old := &lockRequest{seq: 1}
 	table.add(old)
-	for seq := range uint64(testenv.Sized(1_000_000, 100_000)) {
+	for seq := range uint64(testenv.Sized(t, 1_000_000, 100_000)) {
 		table.add(&lockRequest{seq: 2 + seq})
 		table.remove(2 + seq)
 	}

@@ -16,7 +16,7 @@ import (
 // A goroutine that waits for a sync.Mutex behind the write stops the simulated clock, so this test then times out.
 func TestHungDisk(t *testing.T) {
 	besideSimulatedLogs(t)
-	simulate(t, testenv.Sized(2, 1), playHungDisk, func(seed uint64) *Plan {
+	simulate(t, testenv.Sized(t, 2, 1), playHungDisk, func(seed uint64) *Plan {
 		p := &Plan{Seed: seed, Replicas: 3, Groups: 1, Election: time.Second, TTL: 10 * time.Second, Span: time.Minute,
 			Features: []feature{discovery, strictTier, fastTier, longHolds}}
 		if seed%2 == 1 {

@@ -13,7 +13,7 @@ const earlyShutdown feature = "early shutdown"
 
 func TestLastVoter(t *testing.T) {
 	besideSimulatedLogs(t)
-	simulate(t, testenv.Sized(2, 1), playInstances, func(seed uint64) *Plan {
+	simulate(t, testenv.Sized(t, 2, 1), playInstances, func(seed uint64) *Plan {
 		d := newDice(seed, "plan of the last voter")
 		p := &Plan{Seed: seed, Replicas: 1, Groups: 1, Election: time.Second, TTL: 10 * time.Second, Span: time.Minute,
 			Features: []feature{discovery, strictTier, longHolds, clients, earlyShutdown}}

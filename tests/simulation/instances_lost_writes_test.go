@@ -28,7 +28,7 @@ func writeLossOf(e Event) writeLoss { return writeLosses[e.Seed%uint64(len(write
 // Each seed plays one kind of loss. The restarts are so quick that the instances would resume an intact log.
 func TestInstancesLoseUnsyncedWrites(t *testing.T) {
 	besideSimulatedLogs(t)
-	simulate(t, testenv.Sized(2*len(writeLosses), 2), playInstances, func(seed uint64) *Plan {
+	simulate(t, testenv.Sized(t, 2*len(writeLosses), 2), playInstances, func(seed uint64) *Plan {
 		d := newDice(seed, "plan of lost writes")
 		p := &Plan{Seed: seed, Replicas: pick(d, 1, 2, 3, 3), Groups: 1, Election: time.Second, TTL: 10 * time.Second, Span: 50 * time.Second,
 			Features: []feature{discovery, strictTier, longHolds, lostWrites}}

@@ -22,12 +22,12 @@ const withoutVar = "QUORUMLOCK_WITHOUT"
 
 func TestSimulation(t *testing.T) {
 	t.Parallel()
-	simulate(t, testenv.Sized(38, 10), play, newPlan, append(callCases(kindReplica, kindClient), idleThroughFault, string(earlyBreak), keyMoved, balanceAfterFault)...)
+	simulate(t, testenv.Sized(t, 38, 10), play, newPlan, append(callCases(kindReplica, kindClient), idleThroughFault, string(earlyBreak), keyMoved, balanceAfterFault)...)
 }
 
 func TestRealReplicas(t *testing.T) {
 	besideSimulatedLogs(t)
-	simulate(t, testenv.Sized(12, 3), func(t *testing.T, p *Plan) *History { return playOn(t, newRealPlatform, p) }, newRealPlan, balanceAfterFault)
+	simulate(t, testenv.Sized(t, 12, 3), func(t *testing.T, p *Plan) *History { return playOn(t, newRealPlatform, p) }, newRealPlan, balanceAfterFault)
 }
 
 // coveringSeeds take the place of the first seeds of TestInstances, which are the ones that always run.
@@ -50,7 +50,7 @@ func TestCoveringSeedsHaveAllFeatures(t *testing.T) {
 // Even seeds play a Deployment. Of the others, half play a single event, and half play events that overlap.
 func TestInstances(t *testing.T) {
 	besideSimulatedLogs(t)
-	simulate(t, testenv.Sized(len(coveringSeeds), 1), playInstances, func(seed uint64) *Plan {
+	simulate(t, testenv.Sized(t, len(coveringSeeds), 1), playInstances, func(seed uint64) *Plan {
 		seed = cmp.Or(coveringSeeds[seed], seed)
 		draw := newDeploymentPlan
 		switch seed % 4 {

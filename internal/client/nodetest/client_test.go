@@ -135,7 +135,7 @@ func TestClientsMoveWithBatchesUnderWay(t *testing.T) {
 			c := client()
 			for i := range 8 {
 				work.Go(func() {
-					for k := range testenv.Sized(20, 5) {
+					for k := range testenv.Sized(t, 20, 5) {
 						name := fmt.Sprintf("job %d", (i+k)%5)
 						h, err := c.Acquire(ctx, name)
 						require.NoError(t, err)
@@ -472,7 +472,7 @@ func TestLongSessionOfAClientOfSeveralGroups(t *testing.T) {
 		require.NoError(t, err)
 		simtest.Elapse(time.Second) // OpenSession waits for one group only
 		l.Cut()
-		simtest.Elapse(time.Duration(testenv.Sized(5, 1)) * time.Minute)
+		simtest.Elapse(time.Duration(testenv.Sized(t, 5, 1)) * time.Minute)
 		l.Cut(1, 2, 3)
 		require.NoError(t, h.Validate(simtest.Soon(t)))
 		require.NoError(t, h.Release(simtest.Soon(t)))

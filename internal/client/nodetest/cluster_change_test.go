@@ -172,7 +172,7 @@ func TestClientSkipsAnotherCluster(t *testing.T) {
 			b.Lead(own[1])
 			c := b.Client(link.Route{})
 			holds := []*quorumlock.Hold{b.Hold(c, "job"), b.Hold(c, "fast/job")}
-			for range testenv.Sized(5, 1) {
+			for range testenv.Sized(t, 5, 1) {
 				b.Lead(other[1], other[2], other[3], own[4], own[5])
 				simtest.Elapse(quorumlock.DefaultSessionTTL)
 			}
@@ -218,7 +218,7 @@ func TestClientWaitsForItsCluster(t *testing.T) {
 			client := b.Client(link.Route{Cluster: c.pinned})
 			s.Cut(5)
 			b.Lead(c.outage(own, other)...)
-			simtest.Elapse(time.Duration(testenv.Sized(6, 2)) * quorumlock.DefaultSessionTTL)
+			simtest.Elapse(time.Duration(testenv.Sized(t, 6, 2)) * quorumlock.DefaultSessionTTL)
 			require.NoError(t, client.Status().Err)
 			b.Point(other[1], other[2], own[3], own[4])
 			b.RequireIn(client, own[1])

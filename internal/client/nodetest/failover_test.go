@@ -82,7 +82,7 @@ func worstOrder(first, a, b uint64) []uint64 {
 
 func TestClientsOutliveAnyTwoIllReplicas(t *testing.T) {
 	kinds := slices.Sorted(maps.Keys(illnesses))
-	last := uint64(testenv.Sized(5, 2))
+	last := uint64(testenv.Sized(t, 5, 2))
 	for a := uint64(1); a <= last; a++ {
 		for b := a + 1; b <= last; b++ {
 			for i, first := range kinds {
@@ -255,7 +255,7 @@ func TestClientsArePatientWithoutAQuorum(t *testing.T) {
 func TestClientPausesShrinkWithItsTrust(t *testing.T) {
 	for name, reached := range map[string][]uint64{"refused": {1}, "unreachable": nil} {
 		t.Run(name, func(t *testing.T) {
-			for seed := range uint64(testenv.Sized(20, 2)) {
+			for seed := range uint64(testenv.Sized(t, 20, 2)) {
 				simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 					o := quorumlock.Options{}
 					probe.Seed(&o, seed)

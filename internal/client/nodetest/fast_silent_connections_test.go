@@ -63,7 +63,7 @@ func (h natHost) Connect(ctx context.Context, replica uint64) (raft.Stream, erro
 
 // atEachPhase runs a test at several moments between two renewals.
 func atEachPhase(t *testing.T, test func(t *testing.T, phase time.Duration)) {
-	step := time.Duration(testenv.Sized(500, 2000)) * time.Millisecond
+	step := time.Duration(testenv.Sized(t, 500, 2000)) * time.Millisecond
 	for phase := 3 * time.Second; phase < 7*time.Second; phase += step {
 		t.Run(fmt.Sprint(phase), func(t *testing.T) { test(t, phase) })
 	}

@@ -24,8 +24,8 @@ import (
 // failover must not pass for an overload, which would delay the other links.
 func TestQuietClientOutlivesItsRelay(t *testing.T) {
 	for _, fault := range []string{"closed", "shutdown", "frozen", "isolated", "frozen with the next"} {
-		for _, calls := range []int{3, 0}[:testenv.Sized(2, 1)] {
-			for phase := range testenv.Sized(4, 1) {
+		for _, calls := range []int{3, 0}[:testenv.Sized(t, 2, 1)] {
+			for phase := range testenv.Sized(t, 4, 1) {
 				t.Run(fmt.Sprintf("%s/%d calls/%d", fault, calls, phase), func(t *testing.T) {
 					simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 						client := simtest.WatchClient(t, l, nil, 5, 4, 3, 2, 1)
@@ -96,7 +96,7 @@ func (h severedHost) Connect(ctx context.Context, to uint64) (raft.Stream, error
 }
 
 func TestQuietClientOutlivesARelayThatCannotReachTheOwner(t *testing.T) {
-	for phase := range testenv.Sized(6, 1) {
+	for phase := range testenv.Sized(t, 6, 1) {
 		trip := []time.Duration{0, 50 * time.Millisecond, 150 * time.Millisecond}[phase/2]
 		t.Run(fmt.Sprint(trip, "/", phase), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

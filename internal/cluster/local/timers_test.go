@@ -42,7 +42,7 @@ func TestTimersAgainstNaive(t *testing.T) {
 	var a timerQueue
 	var naive naiveTimers
 	now := time.Now()
-	for range testenv.Sized(5_000, 1_000) {
+	for range testenv.Sized(t, 5_000, 1_000) {
 		id := lockfsm.TimerID{RequestSeq: rng.Uint64N(60), Kind: lockfsm.MaxHold}
 		switch rng.IntN(40) {
 		default:

@@ -69,7 +69,7 @@ type treePeer struct {
 // what the peer has seen itself or was told latest.
 func TestLineagesAtRandom(t *testing.T) {
 	rounds := 30
-	if testing.Short() {
+	if testenv.Short(t) {
 		rounds = 6
 	}
 	accepted, rejections := 0, 0

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/testing/testca"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // patiently dials without the short deadline of a question: whoever is asked here answers, though a busy machine may be slow.
@@ -192,7 +193,7 @@ func TestFormerThatDoesNotAnswer(t *testing.T) {
 		"another replica":  answering(func(i *Identity) { i.Replica = 7 }),
 	} {
 		t.Run(name, func(t *testing.T) {
-			if name == "silence" && testing.Short() {
+			if name == "silence" && testenv.Short(t) {
 				t.Skip("waits out half of a greeting's time")
 			}
 			l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -37,7 +37,7 @@ func stand(t *testing.T) standing {
 func TestCrowdLeavesNothing(t *testing.T) {
 	b := setup{id: Identity{Replica: 2}}.start(t)
 	crowd := 10_000
-	if testing.Short() {
+	if testenv.Short(t) {
 		crowd = 1_000
 	}
 	const senders = 8

@@ -59,7 +59,7 @@ func TestBufferedLogOpensWholeOrNotAtAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := testenv.Rand(t, 0)
 		var resumed, rejected int
-		for range testenv.Sized(200, 40) {
+		for range testenv.Sized(t, 200, 40) {
 			disk := lab.NewCachedDisk(newFS(t))
 			options := bufferedIn("cache")
 			s := open(t, disk, options)

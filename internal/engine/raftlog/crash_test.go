@@ -265,7 +265,7 @@ func bounded(t *testing.T, s *Store, record int64, peak *int64) {
 // Any walk gives what the model says, also after a new start at any time.
 func TestModel(t *testing.T) {
 	walks := 40
-	if testing.Short() {
+	if testenv.Short(t) {
 		walks = 8
 	}
 	r := testenv.Rand(t, 0)
@@ -428,7 +428,7 @@ func TestPowerGoesOffAtEachOperation(t *testing.T) {
 	seed := r.Uint64()
 	for how := range outages {
 		stride := 1
-		if testing.Short() {
+		if testenv.Short(t) {
 			stride = 23
 		}
 		for at := r.IntN(stride); ; at += stride {

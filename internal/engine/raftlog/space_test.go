@@ -64,7 +64,7 @@ func TestCompactionFreesSpaceAtOnce(t *testing.T) {
 func TestPowerGoesOffDuringCompaction(t *testing.T) {
 	idle := entries(1, 2, 1, 100)
 	for how := range outages {
-		for at, ended := 0, false; !ended; at += testenv.Sized(1, 5) {
+		for at, ended := 0, false; !ended; at += testenv.Sized(t, 1, 5) {
 			fs := &failingFS{MemFS: newFS(t), left: 1 << 30, how: how, r: rand.New(rand.NewPCG(uint64(at), 0))}
 			s := longLog(t, fs, idle)
 			require.NoError(t, s.RemoveEntriesTo(1, 1, 190))

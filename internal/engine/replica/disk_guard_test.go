@@ -117,7 +117,7 @@ func TestDisposableReplicaSurvivesDiskFaults(t *testing.T) {
 			offset += 23
 			t.Run(role+"/"+tt.name, func(t *testing.T) {
 				n := offset % *faultStride
-				for reached := true; reached && !t.Failed(); n += *faultStride * testenv.Sized(1, 3) {
+				for reached := true; reached && !t.Failed(); n += *faultStride * testenv.Sized(t, 1, 3) {
 					synctest.Test(t, func(t *testing.T) { reached = playDiskFault(t, role, int64(n), tt.fault) })
 				}
 				t.Log("stopped before operation", n)

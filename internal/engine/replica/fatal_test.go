@@ -440,7 +440,7 @@ func childPanicPastTheLog(args []string) error {
 
 // A log that is stuck keeps neither OnFatal from its word nor the process from its end.
 func TestReplicaFatalPastABlockedLog(t *testing.T) {
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("waits for the log handler to time out")
 	}
 	next, _ := childProcess(t, "panic-past-the-log", testenv.MemoryDir(t), testenv.FreeAddresses(t, 1)[0])

@@ -89,7 +89,7 @@ func TestFastLocksAreFreeAfterARestart(t *testing.T) {
 
 // Close raced with the end of the sessions in slots, so there are several rounds.
 func TestFastLockDelayOutlastsCloseAndRestart(t *testing.T) {
-	for range testenv.Sized(10, 2) {
+	for range testenv.Sized(t, 10, 2) {
 		simtest.RunService(t, 1, func(s *simtest.Service) {
 			holder, _ := s.HoldFast("fast/job", quorumlock.LockDelay(time.Minute))
 			require.NoError(s.T, s.Nodes[holder].Close())

@@ -151,7 +151,7 @@ func TestUnnumberedHolderIsToldOfAForcedRelease(t *testing.T) {
 // next grant on a clock that is slower by an eighth.
 func TestUnnumberedLeaseAfterALongWait(t *testing.T) {
 	waits := []time.Duration{time.Second, 2 * simtest.ServiceTTL, 8 * simtest.ServiceTTL, 10 * simtest.ServiceTTL, 60 * simtest.ServiceTTL}
-	for _, wait := range waits[:testenv.Sized(len(waits), 2)] {
+	for _, wait := range waits[:testenv.Sized(t, len(waits), 2)] {
 		simtest.RunService(t, 2, func(s *simtest.Service) {
 			other := simtest.NameIn(s.Nodes[1], 1-shard.GroupOf("job", 2), "other")
 			h, id := s.Hold("job"), s.Session("worker", false)

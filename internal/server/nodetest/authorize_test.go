@@ -227,7 +227,7 @@ func TestWatchCanceledBeforeItsDecisionLeavesNothing(t *testing.T) {
 					return nil
 				}
 				c := client()
-				for range testenv.Sized(11, 1) {
+				for range testenv.Sized(t, 11, 1) {
 					short, cancel := context.WithTimeout(t.Context(), time.Second)
 					var watches sync.WaitGroup
 					for range 100 {

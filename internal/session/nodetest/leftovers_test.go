@@ -76,7 +76,7 @@ func callsOfAllKinds(n *quorumlock.Node, s *quorumlock.Session, held *quorumlock
 // nothing of them is carried out, not even of those that were under way.
 func TestNothingIsLeftOfCallsWithoutAMajority(t *testing.T) {
 	each := 1_000
-	if testing.Short() {
+	if testenv.Short(t) {
 		each = 200
 	}
 	for where, in := range map[string]func(*testing.T, func(*testing.T, *simtest.Sim, map[uint64]*quorumlock.Node)){"one group": simtest.Run, "three groups": simtest.RunInGroups} {

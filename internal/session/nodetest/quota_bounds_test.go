@@ -183,7 +183,7 @@ func TestQuotaOfSeveralNames(t *testing.T) {
 // Whatever becomes of a claim, its quota learns of it: at every moment as many are
 // counted as there are, and at the end there are none.
 func TestQuotasCountWhatThereIs(t *testing.T) {
-	for _, groups := range []int{3, 1}[:testenv.Sized(2, 1)] {
+	for _, groups := range []int{3, 1}[:testenv.Sized(t, 2, 1)] {
 		t.Run(fmt.Sprint(groups, " groups"), func(t *testing.T) { quotasCount(t, groups) })
 	}
 }

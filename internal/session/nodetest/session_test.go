@@ -84,7 +84,7 @@ func TestTwoGoroutinesOfOneSessionExcludeEachOther(t *testing.T) {
 func TestOwnSessionIsOpenedAgainAfterItWasLost(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
-		for range testenv.Sized(100, 5) {
+		for range testenv.Sized(t, 100, 5) {
 			h, err := nodes[1].Acquire(ctx, "job")
 			require.NoError(t, err)
 			s.Cut(1)
@@ -102,7 +102,7 @@ func TestSessionIsRenewedForAsLongAsItTakes(t *testing.T) {
 		h, err := nodes[1].Acquire(simtest.Soon(t), "job")
 		require.NoError(t, err)
 		before := s.Length()
-		seconds := testenv.Sized(3600, 120)
+		seconds := testenv.Sized(t, 3600, 120)
 		simtest.Elapse(time.Duration(seconds) * time.Second)
 		require.NoError(t, h.Err())
 		require.NoError(t, h.Validate(simtest.Soon(t)))
@@ -120,7 +120,7 @@ func TestShortestTTLSetsThePace(t *testing.T) {
 		simtest.Elapse(time.Minute)
 		short, err := nodes[1].OpenSession(simtest.Soon(t), quorumlock.TTL(5*time.Second))
 		require.NoError(t, err)
-		simtest.Elapse(time.Duration(testenv.Sized(10, 1)) * time.Minute)
+		simtest.Elapse(time.Duration(testenv.Sized(t, 10, 1)) * time.Minute)
 		require.NoError(t, short.Err())
 		require.NoError(t, long.Err())
 	})
@@ -130,7 +130,7 @@ func TestNothingIsRenewedWithoutSessions(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, _ map[uint64]*quorumlock.Node) {
 		simtest.Elapse(2 * quorumlock.DefaultElectionTimeout) // the feature level is raised
 		before := s.Length()
-		simtest.Elapse(time.Duration(testenv.Sized(60, 2)) * time.Minute)
+		simtest.Elapse(time.Duration(testenv.Sized(t, 60, 2)) * time.Minute)
 		require.Equal(t, before, s.Length(), "an idle cluster writes nothing")
 	})
 }

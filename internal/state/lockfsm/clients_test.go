@@ -123,7 +123,7 @@ func TestResumeAtRandom(t *testing.T) {
 		}
 		return e
 	}
-	for range testenv.Sized(1000, 400) {
+	for range testenv.Sized(t, 1000, 400) {
 		if rnd.IntN(3) > 0 {
 			apply(*c.next())
 			continue

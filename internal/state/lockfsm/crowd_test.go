@@ -535,7 +535,7 @@ func TestRulesAgainstNaive(t *testing.T) {
 }
 
 func compareWithNaive(t *testing.T, level byte) {
-	steps := testenv.Sized(8_000, 1_000)
+	steps := testenv.Sized(t, 8_000, 1_000)
 	rnd := testenv.Rand(t, 0)
 	c := newCrowd(rnd)
 	c.level = level
@@ -624,7 +624,7 @@ func compareWithNaive(t *testing.T, level byte) {
 // it, end in the same bytes.
 func TestRestoreAtEveryPoint(t *testing.T) {
 	entries := 300
-	if testing.Short() {
+	if testenv.Short(t) {
 		entries = 60
 	}
 	c := newCrowd(testenv.Rand(t, 1))

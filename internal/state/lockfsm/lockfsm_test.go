@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/queue"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -29,7 +30,7 @@ func say(f *FSM, e wire.Entry, commands ...wire.Command) []string {
 
 // A line is never longer than the format can hold, whatever limit is asked for.
 func TestLineHasAnEnd(t *testing.T) {
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("a million waiters")
 	}
 	f := New(wire.Version)

@@ -27,7 +27,7 @@ import (
 // memory. In Netflix/curator#29, their empty parent nodes were left behind.
 func TestIdleNamesCostNothing(t *testing.T) {
 	testenv.SkipSlow(t)
-	names := testenv.Sized(2_000_000, 200_000)
+	names := testenv.Sized(t, 2_000_000, 200_000)
 	f := lockfsm.New(wire.Version)
 	f.SetToken(1_796_000_000_000_000) // as large as they are
 	s := lockfsmtest.NewProposer(t, f, 1, 1)
@@ -67,7 +67,7 @@ func TestIdleNamesCostNothing(t *testing.T) {
 // Nor does a name that was idle after a time in which very many were held at once.
 func TestBestDaysCostNothing(t *testing.T) {
 	testenv.SkipSlow(t)
-	names := testenv.Sized(200_000, 100_000)
+	names := testenv.Sized(t, 200_000, 100_000)
 	f := lockfsm.New(wire.Version)
 	s := lockfsmtest.NewProposer(t, f, 1, 1)
 	day := func() {
@@ -93,7 +93,7 @@ func TestBestDaysCostNothing(t *testing.T) {
 // target is 160. With fewer the pages' own room weighs more.
 func TestHeldLockSize(t *testing.T) {
 	testenv.SkipSlow(t)
-	names := testenv.Sized(2_000_000, 100_000)
+	names := testenv.Sized(t, 2_000_000, 100_000)
 	f := lockfsm.New(wire.Version)
 	f.SetToken(1_796_000_000_000_000) // as large as they are
 	s := lockfsmtest.NewProposer(t, f, 1, 1)
@@ -104,14 +104,14 @@ func TestHeldLockSize(t *testing.T) {
 	s.Flush()
 	each := (testenv.HeapInUse() - before) / names
 	t.Logf("%d bytes for a held lock with a name of 60", each)
-	require.LessOrEqual(t, each, testenv.Sized(160, 250))
+	require.LessOrEqual(t, each, testenv.Sized(t, 160, 250))
 	require.Equal(t, names, f.View().Locks())
 	runtime.KeepAlive(s)
 }
 
 // Who leaves a line costs the same from any place in it.
 func TestLongLine(t *testing.T) {
-	waiters := testenv.Sized(100_000, 2_000)
+	waiters := testenv.Sized(t, 100_000, 2_000)
 	f := lockfsm.New(wire.Version)
 	s := lockfsmtest.NewProposer(t, f, 1, 1)
 	s.Acquire(1, 1, "a")
@@ -185,7 +185,7 @@ func TestFullPage(t *testing.T) {
 
 // A session that ends with very many holds, and someone behind each of them.
 func TestSessionEndsWithManyHolds(t *testing.T) {
-	holds := testenv.Sized(100_000, 5_000)
+	holds := testenv.Sized(t, 100_000, 5_000)
 	f := lockfsm.New(wire.Version)
 	one, two := lockfsmtest.NewProposer(t, f, 1, 1), lockfsmtest.NewProposer(t, f, 2, 1)
 	for i := range uint64(holds) {
@@ -434,7 +434,7 @@ func TestWriterDoesNotStarve(t *testing.T) {
 
 // A snapshot of many locks is marked at once, and no page of it holds up the log.
 func TestMarkAndPagesAreShort(t *testing.T) {
-	names := testenv.Sized(200_000, 5_000)
+	names := testenv.Sized(t, 200_000, 5_000)
 	f := lockfsm.New(wire.Version)
 	s := lockfsmtest.NewProposer(t, f, 1, 1)
 	for i := range uint64(names) {

@@ -35,7 +35,7 @@ func TestRestoreRefusesDamage(t *testing.T) {
 	m.fsm = lockfsmtest.SampleState()
 	before := m.fsm
 	step := 1
-	if testing.Short() {
+	if testenv.Short(t) {
 		step = 7
 	}
 	for n := 0; n < len(whole); n += step {

@@ -74,7 +74,7 @@ func TestBackupGolden(t *testing.T) {
 func TestBackupThatCannotBeWritten(t *testing.T) {
 	var b bytes.Buffer
 	require.NoError(t, aBackup(&b))
-	for room := 0; room < b.Len(); room += testenv.Sized(1, 7) {
+	for room := 0; room < b.Len(); room += testenv.Sized(t, 1, 7) {
 		require.ErrorIs(t, aBackup(&failWriter{room}), io.ErrShortWrite, "room for %d", room)
 	}
 }

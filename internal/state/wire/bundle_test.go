@@ -33,7 +33,7 @@ func TestBundle(t *testing.T) {
 		require.Equal(t, [][]byte{e}, Unbundle(nil, e), "an entry alone")
 	}
 	require.ErrorIs(t, DecodeEntry(whole, new(Entry)), ErrMalformed, "no bundle stands in another one")
-	for n := 2; n < len(whole); n += testenv.Sized(1, 7) {
+	for n := 2; n < len(whole); n += testenv.Sized(t, 1, 7) {
 		require.Empty(t, Unbundle(nil, whole[:n:n]), "first %d bytes", n)
 	}
 	require.Empty(t, Unbundle(nil, append(bytes.Clone(whole), 0x90)), "something else follows")

@@ -844,7 +844,7 @@ func randomMore(rnd *rand.Rand, c *Command, number func() uint64, text func(leas
 func TestRandomEntriesComeBack(t *testing.T) {
 	rnd := testenv.Rand(t, 0)
 	got := Entry{Commands: []Command{}}
-	for range testenv.Sized(3_000, 500) {
+	for range testenv.Sized(t, 3_000, 500) {
 		want := randomEntry(rnd)
 		b := AppendEntry(nil, want)
 		version := byte(1)

@@ -565,7 +565,7 @@ func TestSnapshotCutAnywhere(t *testing.T) {
 func TestSnapshotWithAFlippedBit(t *testing.T) {
 	h, lines := aState()
 	whole := written(t, h, lines)
-	for i := 0; i < len(whole)*8; i += testenv.Sized(1, 7) {
+	for i := 0; i < len(whole)*8; i += testenv.Sized(t, 1, 7) {
 		b := bytes.Clone(whole)
 		b[i/8] ^= 1 << (i % 8)
 		_, _, err := readAll(bytes.NewReader(b))
@@ -583,7 +583,7 @@ func TestSnapshotWithAFlippedBitUnderItsChecksum(t *testing.T) {
 	h, lines := aState()
 	body := snapshotBody(h, lines)
 	step := 1
-	if testing.Short() {
+	if testenv.Short(t) {
 		step = 31
 	}
 	for i := 0; i < len(body)*8; i += step {
@@ -1457,7 +1457,7 @@ func randomState(rnd *rand.Rand) (SnapshotHead, []*queue.Queue) {
 func TestRandomSnapshotsComeBack(t *testing.T) {
 	rnd := testenv.Rand(t, 0)
 	var joint, held, shrunk, leaving, valued, jobs int
-	for range testenv.Sized(200, 50) {
+	for range testenv.Sized(t, 200, 50) {
 		h, lines := randomState(rnd)
 		jobs += len(h.Jobs)
 		for _, q := range lines {

@@ -31,7 +31,7 @@ import (
 // QUORUMLOCK_SEED=n plays one seed; go run ./internal/testing/soak -of setback plays for as long as
 // one likes.
 func TestSetBackAtRandom(t *testing.T) {
-	if testing.Short() && os.Getenv(testenv.SeedVar) == "" {
+	if testenv.Short(t) && os.Getenv(testenv.SeedVar) == "" {
 		t.Skip("starts real replicas again and again")
 	}
 	simlog.PlaySeeds(t, 1, 0, func(t *testing.T, seed uint64) (steps int) {

@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // A listed package is what go list says of it.
@@ -29,7 +31,7 @@ type listed struct {
 // The module's packages and their tests have no type errors on other systems. This reads the sources of all that
 // they import, without compiling any of it: go vet takes twenty times as long.
 func TestTypesOnOtherSystems(t *testing.T) {
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("it needs no race detector")
 	}
 	files := sources{token.NewFileSet(), make(map[string]*ast.File)}

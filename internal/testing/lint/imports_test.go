@@ -101,6 +101,7 @@ var mayImport = map[string][]string{
 	"internal/testing/crew":        {"internal/testing/subprocess"},
 	"internal/testing/lab":         {"internal/engine/osdisk", "internal/link"},
 	"internal/testing/lockfsmtest": {"queue", "sessions", "fencing", "internal/state/lockfsm", "internal/state/wire"},
+	"internal/testing/remaining":   {"internal/testing/testenv"},
 	"internal/testing/reporttest":  {"internal/discovery/report", "internal/engine/peer"},
 	"internal/testing/testenv":     {"internal/engine/raft", "internal/testing/ports", "internal/testing/subprocess"},
 	"internal/testing/simlog":      {"internal/engine/raft", "internal/state/lockfsm", "internal/state/wire", "internal/testing/testenv"},

@@ -100,7 +100,7 @@ type file struct {
 // program reports whether a file is of a program and not of the library.
 func (f *file) program() bool {
 	return strings.HasPrefix(f.dir, "examples") || strings.HasPrefix(f.dir, "cmd/") ||
-		coveredBy([]string{"bench", "internal/testing/soak", "tests/torture", "tests/manifesttest", "tests/manifesttest/..."}, f.dir)
+		coveredBy([]string{"bench", "internal/testing/soak", "internal/testing/remaining", "tests/torture", "tests/manifesttest", "tests/manifesttest/..."}, f.dir)
 }
 
 func parse(name string, src []byte) (*file, error) {
@@ -160,6 +160,7 @@ var rules = map[string]rule{
 	"test code is for tests": noTestLibraries,
 	"a library is silent":    noExit,
 	"singletons retry":       singletonsRetry,
+	"short is recorded":      shortIsRecorded,
 }
 
 func oneWay(f *file) (wrong []string) {
@@ -513,6 +514,10 @@ func TestRulesBite(t *testing.T) {
 		{"packages are named", "queue/x_test.go", `package queue_test`, false},
 		{"wait for the event", "x_test.go", `package p; import "time"; func f() { time.Sleep(1) }`, true},
 		{"wait for the event", "x_test.go", `package p; import ("time"; "testing/synctest"); func f() { synctest.Wait(); time.Sleep(1) }`, false},
+		{"short is recorded", "queue/x_test.go", `package p; func TestX() { _ = testing.Short() }`, true},
+		{"short is recorded", "queue/x_test.go", `package p; var short = testing.Short`, true},
+		{"short is recorded", "queue/x_test.go", `package p; func TestMain() { _ = testing.Short() }`, false},
+		{"short is recorded", "tests/torture/x_test.go", `package p; func TestX() { _ = testing.Short() }`, false},
 		{"wait for the event", "x.go", `package p; import "time"; func f() { time.Sleep(1) }`, true},
 		{"wait for the event", "examples/x/x.go", `package p; import "time"; func f() { time.Sleep(1) }`, false},
 		{"test code is for tests", "x.go", `package p; import _ "github.com/stretchr/testify/require"`, true},

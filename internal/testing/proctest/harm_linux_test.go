@@ -36,7 +36,7 @@ func init() {
 // others go on at once, and its lock is granted to none of them while it still relied
 // on it. With a disk that works it takes part again.
 func TestProcessesFsyncFails(t *testing.T) {
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("starts five processes")
 	}
 	ps := newProcesses(t, longTTL, 300*time.Millisecond)
@@ -132,7 +132,7 @@ func (ps *processes) busy(id uint64) time.Duration {
 // grants over the connections that it has, and does not spin; when there are descriptors
 // again it finds those that have come back meanwhile.
 func TestProcessesOutOfDescriptors(t *testing.T) {
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("starts five processes")
 	}
 	// Another leader would have to be dialled, so only a stall of seconds may cause an election.
@@ -176,7 +176,7 @@ func TestProcessesOutOfDescriptors(t *testing.T) {
 // the process stops, and says why; and who starts on the empty directory is refused by
 // those that remember, since what it had promised is gone.
 func TestProcessesDirectoryRemoved(t *testing.T) {
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("starts five processes")
 	}
 	ps := newProcesses(t, longTTL, 300*time.Millisecond, func(r *role) { r.Snapshots = 100 })
@@ -227,7 +227,7 @@ func (ps *processes) resident(id uint64) int {
 // another cluster that is told to find its peers here, take nothing from the five: neither
 // a process, nor memory, nor a lock.
 func TestProcessesStrangersAtThePorts(t *testing.T) {
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("starts six processes")
 	}
 	ps := newProcesses(t, longTTL, 300*time.Millisecond)

@@ -72,7 +72,7 @@ var allPlaces = []uint64{1, 2, 3, 4, 5}
 // newListed makes the test parallel, and starts nothing yet.
 func newListed(t *testing.T) *listed {
 	t.Helper()
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("kills processes, and waits until they are taken for lost")
 	}
 	t.Parallel()

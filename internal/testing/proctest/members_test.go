@@ -78,7 +78,7 @@ func (ps *processes) undisturbed(before map[uint64]int, ids ...uint64) {
 // In hazelcast/hazelcast#15299, #24897 and #24912, an operator had to remove and promote each restarted member. In
 // hazelcast/hazelcast-kubernetes#262, a cluster without persistence never recovered from a rolling update.
 func TestProcessesRollingRestart(t *testing.T) {
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("restarts fifteen processes under load")
 	}
 	rounds := 3

@@ -240,7 +240,7 @@ func TestProcessesLeaderKilled(t *testing.T) {
 	testenv.SkipRealTime(t)
 	ps := newProcesses(t, longTTL, 0)
 	var first, last spans
-	for round := range testenv.Sized(4, 2) {
+	for round := range testenv.Sized(t, 4, 2) {
 		leader := ps.leader()
 		// Calls on every other replica, begun just after the kill.
 		at := ps.kill(leader)
@@ -307,7 +307,7 @@ func TestProcessesRestartedAndShutDown(t *testing.T) {
 //
 // In nforgeio/neonKUBE#80, no follower took over after the leader had exited abnormally.
 func TestProcessesHolderKilledOrStopped(t *testing.T) {
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("waits for two leases to end")
 	}
 	ttl := 5 * time.Second // the shortest at the default election timeout
@@ -355,7 +355,7 @@ func (ps *processes) followed(who string, waits <-chan answer, killed, ttl time.
 //
 // In openshift/origin#7845, leaders overlapped when the CPU was saturated.
 func TestProcessesBusyHolder(t *testing.T) {
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("keeps a processor busy until a lease ends")
 	}
 	ps := newProcesses(t, longTTL, 300*time.Millisecond)
@@ -375,7 +375,7 @@ func TestProcessesBusyHolder(t *testing.T) {
 func TestProcessesAllRestarted(t *testing.T) {
 	ps := newProcesses(t, longTTL, 300*time.Millisecond)
 	token := ps.ask(1, "acquire", "kept").Token
-	for range testenv.Sized(3, 1) {
+	for range testenv.Sized(t, 3, 1) {
 		ps.kill(1, 2, 3, 4, 5)
 		started := boottime.Now()
 		ps.start(1, 2, 3, 4, 5)

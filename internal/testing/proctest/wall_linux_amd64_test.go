@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/boottime"
 	"github.com/quorumlock/quorumlock/internal/testing/harm"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 func init() {
@@ -26,7 +27,7 @@ func init() {
 // anything. When the leader dies then, the next waiter is granted its lock as late as
 // always.
 func TestProcessesWallClockJumps(t *testing.T) {
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("starts five processes")
 	}
 	const ttl, year = 5 * time.Second, 365 * 24 * time.Hour

@@ -82,7 +82,7 @@ func TestTheFirstTokenIsSaidOnce(t *testing.T) {
 		require.NoError(t, err)
 		require.Greater(t, first.Token(), session.TokenAt(began))
 		require.LessOrEqual(t, first.Token(), session.TokenAt(time.Now()))
-		simtest.Elapse(time.Duration(testenv.Sized(60, 1)) * time.Minute)
+		simtest.Elapse(time.Duration(testenv.Sized(t, 60, 1)) * time.Minute)
 		for id := range nodes {
 			require.NoError(t, nodes[id].Close())
 			nodes[id] = s.Open(t, s.Options(id))

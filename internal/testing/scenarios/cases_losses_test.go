@@ -152,7 +152,7 @@ func TestRenewalsDoNotWaitBehindCalls(t *testing.T) {
 		jam.Store(true)
 		ctx, cancel := context.WithCancel(t.Context())
 		var calls sync.WaitGroup
-		for range testenv.Sized(10_000, 1000) {
+		for range testenv.Sized(t, 10_000, 1000) {
 			calls.Go(func() { _, _ = nodes[2].Acquire(ctx, "other") })
 		}
 		simtest.Elapse(5 * quorumlock.DefaultSessionTTL)

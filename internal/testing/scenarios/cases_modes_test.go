@@ -187,7 +187,7 @@ func TestCandidatesAreListed(t *testing.T) {
 // waiters timed out.
 func TestGoodputUnderOverload(t *testing.T) {
 	testenv.SkipSlow(t)
-	span := time.Duration(testenv.Sized(3, 1)) * time.Second
+	span := time.Duration(testenv.Sized(t, 3, 1)) * time.Second
 	for _, opts := range [][]quorumlock.AcquireOption{nil, {quorumlock.Limit(1)}} {
 		simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 			const work, patience = 10 * time.Millisecond, 100 * time.Millisecond
@@ -319,7 +319,7 @@ func TestTimedOutTriesLeaveNothingInAnyMode(t *testing.T) {
 // In hashicorp/consul#1843, a partitioned holder ran for minutes beside the new one. In kubernetes/kubernetes#67651,
 // the terms of leaders overlapped.
 func TestLiveContextsNeverOverlap(t *testing.T) {
-	for _, seed := range simlog.Seeds(t, testenv.Sized(4, 1)) {
+	for _, seed := range simlog.Seeds(t, testenv.Sized(t, 4, 1)) {
 		ok := t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 5))
 			simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) {

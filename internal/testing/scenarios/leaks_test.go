@@ -55,9 +55,9 @@ func TestClosedSessionsCostNothing(t *testing.T) {
 			}
 			simtest.Elapse(5 * time.Minute)
 		}
-		sessions(testenv.Sized(500, 100))
+		sessions(testenv.Sized(t, 500, 100))
 		before := levelsOf(s, nodes)
-		sessions(testenv.Sized(10_000, 500))
+		sessions(testenv.Sized(t, 10_000, 500))
 		requireFlat(t, before, levelsOf(s, nodes))
 	})
 }
@@ -89,7 +89,7 @@ func TestCancelledWaitersCostNothing(t *testing.T) {
 		}
 		waiters(2000)
 		before := levelsOf(s, nodes)
-		n := testenv.Sized(100_000, 1000)
+		n := testenv.Sized(t, 100_000, 1000)
 		waiters(n)
 		require.EqualValues(t, 2000+n, cancelled.Load())
 		requireFlat(t, before, levelsOf(s, nodes))
@@ -127,9 +127,9 @@ func TestLossesCostNothing(t *testing.T) {
 			}
 			simtest.Settled(t, nodes)
 		}
-		losses(testenv.Sized(15, 3))
+		losses(testenv.Sized(t, 15, 3))
 		before := levelsOf(s, nodes)
-		losses(testenv.Sized(100, 3))
+		losses(testenv.Sized(t, 100, 3))
 		requireFlat(t, before, levelsOf(s, nodes))
 	})
 }

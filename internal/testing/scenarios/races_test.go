@@ -15,7 +15,7 @@ import (
 // Races of acquire, cancel and release over the simulated log leave nothing: no
 // holder, no waiter, no claim, no goroutine, no memory.
 func TestRacesSim(t *testing.T) {
-	races := testenv.Sized(100_000, 3_000)
+	races := testenv.Sized(t, 100_000, 3_000)
 	before := runtime.NumGoroutine()
 	s := simtest.NewLog(1, 5)
 	nodes := make(map[uint64]*quorumlock.Node)

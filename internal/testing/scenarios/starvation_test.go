@@ -255,7 +255,7 @@ func TestStarvedOwnerHandsOverItsSlots(t *testing.T) {
 		x.starve(busyDelay, owner)
 		simtest.Elapse(reaction)
 		require.NotContains(t, x.owners(), owner)
-		if testing.Short() {
+		if testenv.Short(t) {
 			return // the rest simulates many minutes
 		}
 		handed := strings.Count(x.logs[owner].String(), "owns a slot")

@@ -83,7 +83,7 @@ func TestMaxHoldEndsForTheHolderFirstForAllClocks(t *testing.T) {
 	for _, r := range []struct{ holder, leader float64 }{
 		{1, 1}, {1, 1.14}, {0.88, 1}, {0.94, 1.07}, {1.14, 1}, {1, 0.88}, {1.06, 0.94}, {2, 2.2},
 	} {
-		for _, wait := range []time.Duration{0, time.Duration(testenv.Sized(60, 5)) * time.Second} {
+		for _, wait := range []time.Duration{0, time.Duration(testenv.Sized(t, 60, 5)) * time.Second} {
 			t.Run(fmt.Sprintf("%v after %v", r, wait), func(t *testing.T) {
 				simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) {
 					rated(o, r.leader)

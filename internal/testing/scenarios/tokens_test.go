@@ -89,7 +89,7 @@ var tokenUsers = map[string]func(t *testing.T, n *quorumlock.Node, check func())
 		var all sync.WaitGroup
 		for _, name := range names {
 			all.Go(func() {
-				for range testenv.Sized(12, 1) {
+				for range testenv.Sized(t, 12, 1) {
 					for range wire.TokensPerCachedLock {
 						cycle(t, n, name, quorumlock.Linger(time.Minute))
 					}
@@ -119,7 +119,7 @@ var tokenUsers = map[string]func(t *testing.T, n *quorumlock.Node, check func())
 		cycle(t, n, "fast/job")
 		advanceCounter(t, n, session.TokenAt(time.Now().Add(session.TokenSlack))) // it saves the grants that lead there
 		name := simtest.NameInSlot((shard.SlotOf("fast/job")+1)%shard.Slots, 0)
-		for range testenv.Sized(8, 2) {
+		for range testenv.Sized(t, 8, 2) {
 			for range wire.TokensPerCachedLock {
 				cycle(t, n, name)
 			}

@@ -20,6 +20,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/lockfsmtest"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // watchedRate is how many acquires and releases a second the log brings while it is
@@ -54,7 +55,7 @@ func watchedNode(b *testing.B, locks int) (*quorumlock.Node, raft.StateMachine, 
 // the names that change. Each reads every event that there is.
 func BenchmarkApplyWatched(b *testing.B) {
 	held := 2_000_000
-	if testing.Short() {
+	if testenv.Short(b) {
 		held = 200_000
 	}
 	n, machine, s := watchedNode(b, held)

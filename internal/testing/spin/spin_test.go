@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // spinVar demands the models, which are otherwise skipped where Spin or a C compiler is missing.
@@ -135,7 +137,7 @@ var models = map[string]map[string]string{
 
 // Each model keeps its promises in every state that it can reach, and needs each of its rules for that.
 func TestModels(t *testing.T) {
-	if testing.Short() && os.Getenv(spinVar) == "" {
+	if testenv.Short(t) && os.Getenv(spinVar) == "" {
 		t.Skip("searches millions of states")
 	}
 	needs(t, "spin", "-V")

@@ -16,22 +16,6 @@ func InFile(t testing.TB, backup []byte) string {
 	return path
 }
 
-// SkipSlow leaves a test out under -short.
-func SkipSlow(t *testing.T) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
-}
-
-// SkipRealTime is SkipSlow for a test that mostly waits. The race detector adds little to that, so it still runs the test.
-func SkipRealTime(t *testing.T) {
-	t.Helper()
-	if !Race {
-		SkipSlow(t)
-	}
-}
-
 // A BrokenWriter fails every write with Err.
 type BrokenWriter struct{ Err error }
 

@@ -2,16 +2,19 @@ package testenv
 
 import (
 	"flag"
+	"os"
 	"runtime"
 	"runtime/debug"
 	"testing"
 )
 
 // TuneForBubbles saves about a third of the CPU time of clusters in bubbles under -short. Their goroutines run in short bursts,
-// so a second processor mostly spins. The full run keeps it, since it finds more interleavings. Call it in TestMain. It parses the flags.
+// so an idle second processor mostly spins. More processors find more interleavings, so they stay without -short, and if
+// GOMAXPROCS is set. Call it in TestMain. It parses the flags.
 func TuneForBubbles() {
 	debug.SetGCPercent(400)
-	if flag.Parse(); testing.Short() {
+	flag.Parse()
+	if testing.Short() && os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(1)
 	}
 }

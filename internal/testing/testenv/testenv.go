@@ -4,7 +4,6 @@ package testenv
 
 import (
 	"runtime"
-	"testing"
 	"time"
 )
 
@@ -25,14 +24,6 @@ func HeapInUse() int {
 // Breathe is called between the calls of a caller that goes on for as long as a test lasts. Without a pause, it takes
 // the processors that the replicas and other tests need.
 func Breathe() { time.Sleep(5 * time.Millisecond) }
-
-// Sized returns the smaller of two sizes under -short and for the race detector.
-func Sized(full, short int) int {
-	if testing.Short() || Race {
-		return short
-	}
-	return full
-}
 
 // IsClosed reports whether c is closed. Nothing may be sent on it.
 func IsClosed(c <-chan struct{}) bool {

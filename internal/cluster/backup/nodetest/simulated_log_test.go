@@ -248,7 +248,7 @@ func TestBackupThatIsDamaged(t *testing.T) {
 // kept free is kept free, and nobody holds what the dead held. All that only after a full
 // grace, over a log that loses, repeats and delays, while leaders change.
 func TestRestore(t *testing.T) {
-	for _, seed := range simlog.Seeds(t, testenv.Sized(5, 1)) {
+	for _, seed := range simlog.Seeds(t, testenv.Sized(t, 5, 1)) {
 		groups := [][2]int{{1, 1}, {3, 3}, {1, 3}, {3, 1}, {1, 1}}[seed%5] // of the old cluster, and of the new one
 		synctest.Test(t, func(t *testing.T) {
 			defer func() {

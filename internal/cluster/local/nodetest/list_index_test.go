@@ -54,13 +54,13 @@ func indexed(n *quorumlock.Node) map[string]int {
 // Each page shows what a naive model has, whatever was taken or released since the page before.
 func TestPagesAgainstModel(t *testing.T) {
 	prefixes := []string{"", "a", "a/", "a/1", "b/", "fast/", "fast/1", "none"}
-	for _, seed := range simlog.Seeds(t, testenv.Sized(2, 1)) {
+	for _, seed := range simlog.Seeds(t, testenv.Sized(t, 2, 1)) {
 		simtest.RunWithClientsOf(t, 1+int(seed%2)*2, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 			rng, n := rand.New(rand.NewPCG(seed, 0)), l.Nodes[1]
 			listers := []*quorumlock.Node{n, l.Nodes[2], client()}
 			model := make(map[string]*quorumlock.Hold)
 			draw := func() string { return fmt.Sprint([]string{"a/", "b/", "fast/"}[rng.IntN(3)], rng.IntN(150)) }
-			for step := range testenv.Sized(150, 60) {
+			for step := range testenv.Sized(t, 150, 60) {
 				for range rng.IntN(16) {
 					name, err := draw(), error(nil)
 					if h := model[name]; h != nil {
@@ -182,7 +182,7 @@ func TestIndexForgetsFreeNames(t *testing.T) {
 			}
 			callers.Wait()
 		}
-		for round := range testenv.Sized(6, 2) {
+		for round := range testenv.Sized(t, 6, 2) {
 			churn(round)
 			require.LessOrEqual(t, indexed(n)["a/"], 2*(1500+2*local.ListChunk)+local.IndexSlack, "those that no list passes")
 		}

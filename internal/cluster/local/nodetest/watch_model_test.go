@@ -25,7 +25,7 @@ import (
 // for several watchers, begun at any moment, for all kinds of changes at once.
 func TestWatchTellsAll(t *testing.T) {
 	kinds := make(map[quorumlock.EventKind]int)
-	all := testenv.Sized(4, 1)
+	all := testenv.Sized(t, 4, 1)
 	for _, seed := range simlog.Seeds(t, all) {
 		ok := t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
@@ -57,7 +57,7 @@ func watchAll(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, s
 		watchers.Go(func() { r.Run(ctx, nodes[id]) })
 	}
 	watch()
-	for range testenv.Sized(12, 4) {
+	for range testenv.Sized(t, 12, 4) {
 		stop, end := context.WithCancel(ctx)
 		for id := range nodes {
 			for k := range uint64(3) {
@@ -394,7 +394,7 @@ func TestClientWatchTellsAll(t *testing.T) {
 			readers = append(readers, r)
 			watchers.Go(func() { r.Run(ctx, c) })
 		}
-		for range testenv.Sized(4, 2) {
+		for range testenv.Sized(t, 4, 2) {
 			stop, end := context.WithCancel(ctx)
 			for id := range l.Nodes {
 				own := rand.New(rand.NewPCG(seed, rng.Uint64()))

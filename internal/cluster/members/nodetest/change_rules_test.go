@@ -114,7 +114,7 @@ func TestMembersTakeVotes(t *testing.T) {
 // Whatever is asked at the same time, and whatever the log loses or does later, never
 // more than five have a vote, never none, and whoever answers at the end agrees.
 func TestMembersChangedAtOnce(t *testing.T) {
-	for _, seed := range simlog.Seeds(t, testenv.Sized(20, 3)) {
+	for _, seed := range simlog.Seeds(t, testenv.Sized(t, 20, 3)) {
 		synctest.Test(t, func(t *testing.T) {
 			s := simtest.NewLog(seed, 5)
 			nodes := s.OpenAll(t)

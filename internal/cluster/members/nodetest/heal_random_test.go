@@ -24,7 +24,7 @@ import (
 func TestHealingAtRandom(t *testing.T) {
 	for _, groups := range []int{1, 3} {
 		t.Run(fmt.Sprint(groups, "groups"), func(t *testing.T) {
-			simlog.PlaySeeds(t, testenv.Sized(25, 3), 5*time.Second, func(t *testing.T, seed uint64) (changes int) {
+			simlog.PlaySeeds(t, testenv.Sized(t, 25, 3), 5*time.Second, func(t *testing.T, seed uint64) (changes int) {
 				runListed(t, seed, groups, func(t *testing.T, c *listed) {
 					playHealing(t, c)
 					changes = int(c.MovesMade())

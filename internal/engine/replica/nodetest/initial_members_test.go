@@ -104,7 +104,7 @@ func TestInitialMembersDiffer(t *testing.T) {
 		"one, one and three":     {4: more, 2: less},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if testing.Short() && name != "two agree" {
+			if testenv.Short(t) && name != "two agree" {
 				t.Skip("one case is enough")
 			}
 			synctest.Test(t, func(t *testing.T) {
