@@ -1,0 +1,51 @@
+# shellcheck shell=bash
+# The stage kubernetes of .ci/run, which sources this file.
+
+# Debian has a container runtime and an image builder, and conda-forge has Kubernetes, which is kept for later runs in PREFIX.
+need_kubernetes() {
+	local prefix=$1 package missing=()
+	for package in containerd runc containernetworking-plugins iproute2 iptables openssl buildah catatonit postgresql; do
+		[ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing+=("$package")
+	done
+	[ ${#missing[@]} -eq 0 ] || install_packages "${missing[@]}"
+	[ ! -x "$prefix/bin/kubelet" ] || return 0
+	command -v micromamba >/dev/null || { echo "install micromamba, which fetches Kubernetes from conda-forge" >&2; exit 1; }
+	micromamba create -q -y -p "$prefix" --override-channels -c conda-forge kubernetes-{server,node,client}=1.34 etcd coredns
+}
+
+# The manifests of examples/kubernetes, each in a Kubernetes of its own. It runs on request only.
+stage_kubernetes() {
+	local checkout tests=$PWD/tests/manifesttest
+	local prefix=${QUORUMLOCK_TEST_KUBERNETES_PREFIX:-${XDG_CACHE_HOME:-$HOME/.cache}/quorumlock/kubernetes}
+	need_kubernetes "$prefix"
+	local -x PATH=$prefix/bin:$PATH:/usr/sbin
+	"$tests/images.sh" "$scratch/images"
+	go build -o /dev/null ./cmd/quorumlock # a test runs it, and should not compile it beside the pods
+	go test -c -o "$scratch/manifesttest" "$tests"
+
+	step "manifests"
+	# The sandboxes mostly wait, so they run side by side, and take the lock of testenv.Exclusive together.
+	exec {checkout}<.
+	flock "$checkout"
+	in_background zones_then_tutorial
+	in_background on_nodes 1 app -test.run TestDeploymentInKubernetes
+	in_background one_node_then_placement
+	# With the flags of images.sh, so that client-go is compiled once.
+	in_background nice -n 19 go test -vet=all -trimpath -tags lease -gcflags='k8s.io/...=-N -l -dwarf=false' "$tests/lease"
+	await_background
+
+	step "events, beside client-go" # alone: a kubelet that lacks processor time reports a crash after minReadySeconds
+	summarized on_nodes 1 "app lease migrating released unnamed" -test.run TestEventsInKubernetes -test.parallel 7
+	exec {checkout}<&-
+}
+
+on_nodes() { # NODES IMAGES FLAG...
+	local image images
+	images=$(mktemp -d -p "$scratch")
+	for image in pause $2; do ln "$scratch/images/$image.tar" "$images"; done
+	env -C tests/manifesttest ./sandbox.sh "$images" "$1" "$scratch/manifesttest" -test.v -test.timeout 18m "${@:3}"
+}
+
+zones_then_tutorial() { on_nodes 6 app -test.run TestStatefulSetInZones && on_nodes 1 tutorial -test.run TestTutorialInKubernetes; }
+
+one_node_then_placement() { on_nodes 1 app -test.run TestStatefulSetOnOneNode && on_nodes 3 "" -test.run TestPlacementInKubernetes -test.parallel 3; }
