@@ -31,6 +31,7 @@ func awaitReplicaFailure(in *testcluster.Node, cause string) {
 }
 
 func TestInstanceVotesAgainAfterADiskFailure(t *testing.T) {
+	skipUnlessOpenDirectoriesMove(t)
 	for _, n := range []int{1, 2, 3, 5} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

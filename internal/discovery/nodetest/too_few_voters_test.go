@@ -3,6 +3,7 @@ package discovery_test
 import (
 	"fmt"
 	"os"
+	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -56,7 +57,14 @@ func breakDirectory(in *testcluster.Node) (repair func()) {
 	return func() { require.NoError(t, os.Remove(dir)) }
 }
 
+func skipUnlessOpenDirectoriesMove(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows cannot rename a directory that has open files")
+	}
+}
+
 func TestFailedDiskDegradesEveryInstance(t *testing.T) {
+	skipUnlessOpenDirectoriesMove(t)
 	for _, instances := range []int{3, 5} {
 		synctest.Test(t, func(t *testing.T) {
 			log := new(testenv.Lines)
