@@ -4,7 +4,7 @@
 # Debian has a container runtime and an image builder, and conda-forge has Kubernetes, which is kept for later runs in PREFIX.
 need_kubernetes() {
 	local prefix=$1 package missing=()
-	for package in containerd runc containernetworking-plugins iproute2 iptables openssl buildah catatonit postgresql; do
+	for package in containerd runc containernetworking-plugins iproute2 iptables openssl buildah catatonit postgresql procps; do
 		[ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing+=("$package")
 	done
 	[ ${#missing[@]} -eq 0 ] || install_packages "${missing[@]}"
@@ -23,19 +23,23 @@ stage_kubernetes() {
 	go build -o /dev/null ./cmd/quorumlock # a test runs it, and should not compile it beside the pods
 	go test -c -o "$scratch/manifesttest" "$tests"
 
+	step "the sandbox"
+	QUORUMLOCK_TEST_SANDBOX=1 env -C "$tests" "$scratch/manifesttest" -test.v -test.run TestSandbox
+
 	step "manifests"
 	# The sandboxes mostly wait, so they run side by side, and take the lock of testenv.Exclusive together.
 	exec {checkout}<.
 	flock "$checkout"
-	in_background zones_then_tutorial
-	in_background on_nodes 1 app -test.run TestDeploymentInKubernetes
-	in_background one_node_then_placement
+	trap stop_jobs EXIT
+	start_job zones_then_tutorial
+	start_job on_nodes 1 app -test.run TestDeploymentInKubernetes
+	start_job one_node_then_placement
 	# With the flags of images.sh, so that client-go is compiled once.
-	in_background nice -n 19 go test -vet=all -trimpath -tags lease -gcflags='k8s.io/...=-N -l -dwarf=false' "$tests/lease"
-	await_background
+	start_job nice -n 19 go test -vet=all -trimpath -tags lease -gcflags='k8s.io/...=-N -l -dwarf=false' "$tests/lease"
+	await_jobs
 
 	step "events, beside client-go" # alone: a kubelet that lacks processor time reports a crash after minReadySeconds
-	summarized on_nodes 1 "app lease migrating released unnamed" -test.run TestEventsInKubernetes -test.parallel 7
+	on_nodes 1 "app lease migrating released unnamed" -test.run TestEventsInKubernetes -test.parallel 7
 	exec {checkout}<&-
 }
 
@@ -49,3 +53,29 @@ on_nodes() { # NODES IMAGES FLAG...
 zones_then_tutorial() { on_nodes 6 app -test.run TestStatefulSetInZones && on_nodes 1 tutorial -test.run TestTutorialInKubernetes; }
 
 one_node_then_placement() { on_nodes 1 app -test.run TestStatefulSetOnOneNode && on_nodes 3 "" -test.run TestPlacementInKubernetes -test.parallel 3; }
+
+started_jobs=()
+
+# start_job starts a command in its own process group, which stop_jobs can end.
+start_job() {
+	set -m
+	"$@" >"$scratch/job-${#started_jobs[@]}" 2>&1 </dev/null &
+	started_jobs+=($!)
+	set +m
+}
+
+# await_jobs prints the output of each job once it has ended, and fails if a job has failed.
+await_jobs() {
+	local i status=0
+	for i in "${!started_jobs[@]}"; do
+		wait "${started_jobs[i]}" || status=$?
+		unset 'started_jobs[i]'
+		cat "$scratch/job-$i"
+	done
+	return $status
+}
+
+stop_jobs() {
+	local group
+	for group in "${started_jobs[@]}"; do kill -- "-$group" 2>/dev/null || true; done
+}

@@ -17,19 +17,32 @@ need_packages() {
 	[ ${#missing[@]} -eq 0 ] || install_packages "${missing[@]}"
 }
 
+# need_databases starts PostgreSQL and MariaDB once, and exports their addresses.
 need_databases() {
-	[ -z "$databases" ] || return 0
-	databases=$scratch/databases
-	env -u TMPDIR bash fencing/sqlfence/dbtest/services.sh >"$databases" # MariaDB drops root, and could not enter that of prefer_memory
-	eval "$(cat "$databases")"
+	if [ ! -s "$scratch/databases" ]; then
+		# MariaDB drops root, and could not enter the directory of prefer_memory.
+		env -u TMPDIR bash fencing/sqlfence/dbtest/services.sh >"$scratch/databases"
+	fi
+	eval "$(cat "$scratch/databases")"
 	: "${QUORUMLOCK_TEST_POSTGRES:?PostgreSQL did not start}" "${QUORUMLOCK_TEST_MYSQL:?MariaDB did not start}"
 }
 
+memory=/dev/shm/quorumlock-${scratch##*/}
+
 # Five replicas sync to one disk, which is a third of the tests' time. What a disk does wrong is simulated, so memory
-# will do, if it may hold programs too.
+# will do, if it has 4 GB and may hold programs too.
 prefer_memory() {
-	[ -n "$memory" ] || memory=$(mktemp -d -p /dev/shm || true)
-	if [ -n "$memory" ] && cp /bin/true "$memory" && "$memory/true" && [ "$(df --output=avail "$memory" | tail -n 1)" -gt 4000000 ]; then
+	local program
+	[ -w /dev/shm ] || return 0
+	[ "$(df --output=avail /dev/shm | tail -n 1)" -gt 4000000 ] || return 0
+	(umask 077 && mkdir -p "$memory")
+	program=$(mktemp -d -p "$memory")/true
+	if cp /bin/true "$program" && "$program" 2>/dev/null; then
 		export TMPDIR=$memory
 	fi
+}
+
+stop_needs() {
+	rm -rf "$memory"
+	[ ! -e "$scratch/databases" ] || bash fencing/sqlfence/dbtest/services.sh stop
 }

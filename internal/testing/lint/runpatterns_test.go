@@ -18,7 +18,7 @@ var (
 	// An alternative ends at a | outside parentheses.
 	alternative = regexp.MustCompile(`(?:\([^)]*\)|[^|])+`)
 	// These stand for any test, or select none so that only benchmarks run.
-	placeholders = []string{"NAME", "XXX", "^$"}
+	placeholders = []string{"NAME", "$pattern", "XXX", "^$"}
 )
 
 // deadPatterns returns the alternatives of the -run and -skip patterns in text that match no test.
