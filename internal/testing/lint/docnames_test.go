@@ -174,7 +174,8 @@ func documents(t *testing.T) (paths []string) {
 		if err != nil {
 			return err
 		}
-		if d.IsDir() && (d.Name() == "node_modules" || p != root && strings.HasPrefix(d.Name(), ".")) {
+		isHidden := p != root && strings.HasPrefix(d.Name(), ".") && d.Name() != ".github"
+		if d.IsDir() && (d.Name() == "node_modules" || isHidden) {
 			return filepath.SkipDir
 		}
 		if filepath.Ext(p) == ".md" && d.Name() != "CHANGELOG.md" { // which tells of what was
