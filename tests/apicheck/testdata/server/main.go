@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"reflect"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -73,6 +74,10 @@ func populate(node *quorumlock.Node) {
 	ctx := context.Background()
 	check(node.Ready(ctx))
 	await(func() bool { s := node.Status(); return s.Level == s.MaxLevel })
+	await(func() bool { // the leader gives the cluster its ID a moment later, in releases that have one
+		id := reflect.ValueOf(node.Status()).FieldByName("ClusterID")
+		return !id.IsValid() || id.String() != ""
+	})
 	must(node.ClaimTick(ctx, "nightly", 1))
 	must(must(node.OpenSession(ctx)).Acquire(ctx, "evicted"))
 	must(node.Acquire(ctx, "revoked"))
