@@ -5,11 +5,14 @@ package upgradetest
 import (
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
+	"strconv"
 	"testing"
 
 	"github.com/quorumlock/quorumlock/tests/internal/gobuild"
@@ -68,6 +71,10 @@ var (
 )
 
 func TestMain(m *testing.M) {
+	// The tests mostly wait. With more of them at once, their replicas would lack processor time beside other packages.
+	if err := flag.Set("test.parallel", strconv.Itoa(2*runtime.GOMAXPROCS(0))); err != nil {
+		panic(err)
+	}
 	if err := buildAndRun(m); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
