@@ -21,7 +21,7 @@ linters:
       checks: [all, -QF*, -SA9003, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -ST1023]
 
   exclusions:
-    generated: strict
+    generated: disable
     warn-unused: true
     rules:
       # A go or defer statement cannot assign, and staticcheck forbids a _ in a receive or a range.
@@ -31,12 +31,6 @@ linters:
       - linters: [staticcheck]
         path: '(^|/)deprecated(_test)?\.go$'
         text: SA1019
-
-formatters:
-  enable: [gofmt]
-  settings:
-    gofmt:
-      simplify: false
 
 issues:
   max-issues-per-linter: 0
