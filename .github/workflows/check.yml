@@ -11,9 +11,10 @@ on:
 permissions:
   contents: read
 
+# A push cancels the run of the push before it, except on main: users may get any commit of main.
 concurrency:
-  group: ${{ github.event_name }}-${{ github.ref }}
-  cancel-in-progress: ${{ github.ref != 'refs/heads/main' }} # users may get any commit of main
+  group: ${{ github.event_name }}-${{ github.ref == 'refs/heads/main' && github.sha || github.ref }}
+  cancel-in-progress: true
 
 defaults:
   run:
@@ -36,7 +37,8 @@ jobs:
     timeout-minutes: 90
     container:
       image: node:22-bookworm # Debian, with git, gcc and a Node that the thin client supports
-      options: --init --tmpfs /dev/shm:rw,exec,size=8g
+      # Tests that run as root create namespaces and mount small file systems.
+      options: --init --privileged --tmpfs /dev/shm:rw,exec,size=8g
     steps:
       - uses: actions/checkout@v5
         with:
