@@ -31,12 +31,12 @@ stage_kubernetes() {
 	exec {checkout}<.
 	flock "$checkout"
 	trap stop_jobs EXIT
-	start_job zones_then_tutorial
-	start_job on_nodes 1 app -test.run TestDeploymentInKubernetes
-	start_job one_node_then_placement
+	start_test zones_then_tutorial
+	start_test on_nodes 1 app -test.run TestDeploymentInKubernetes
+	start_test one_node_then_placement
 	# With the flags of images.sh, so that client-go is compiled once.
-	start_job nice -n 19 go test -vet=all -trimpath -tags lease -gcflags='k8s.io/...=-N -l -dwarf=false' "$tests/lease"
-	await_jobs
+	start_test nice -n 19 go test -vet=all -trimpath -tags lease -gcflags='k8s.io/...=-N -l -dwarf=false' "$tests/lease"
+	await_tests
 
 	step "events, beside client-go" # alone: a kubelet that lacks processor time reports a crash after minReadySeconds
 	on_nodes 1 "app lease migrating released unnamed" -test.run TestEventsInKubernetes -test.parallel 7
@@ -54,28 +54,20 @@ zones_then_tutorial() { on_nodes 6 app -test.run TestStatefulSetInZones && on_no
 
 one_node_then_placement() { on_nodes 1 app -test.run TestStatefulSetOnOneNode && on_nodes 3 "" -test.run TestPlacementInKubernetes -test.parallel 3; }
 
-started_jobs=()
+started_tests=() # process IDs
 
-# start_job starts a command in its own process group, which stop_jobs can end.
-start_job() {
-	set -m
-	"$@" >"$scratch/job-${#started_jobs[@]}" 2>&1 </dev/null &
-	started_jobs+=($!)
-	set +m
+# start_test starts a command in the background, and keeps its output.
+start_test() {
+	start_job "$@" >"$scratch/test-${#started_tests[@]}" 2>&1
+	started_tests+=($!)
 }
 
-# await_jobs prints the output of each job once it has ended, and fails if a job has failed.
-await_jobs() {
+# await_tests prints the output of each command once it has ended, and fails if a command has failed.
+await_tests() {
 	local i status=0
-	for i in "${!started_jobs[@]}"; do
-		wait "${started_jobs[i]}" || status=$?
-		unset 'started_jobs[i]'
-		cat "$scratch/job-$i"
+	for i in "${!started_tests[@]}"; do
+		wait "${started_tests[i]}" || status=$?
+		cat "$scratch/test-$i"
 	done
 	return $status
-}
-
-stop_jobs() {
-	local group
-	for group in "${started_jobs[@]}"; do kill -- "-$group" 2>/dev/null || true; done
 }

@@ -5,42 +5,53 @@
 scratch=$(mktemp -d)
 mkdir "$scratch/stages"
 : >"$scratch/started"
-background=() # process groups
 
 step() { printf '\n== %s (at %d s)\n' "$*" "$SECONDS"; }
 
 all_stages() { compgen -A function stage_ | sed "s/^stage_//"; }
+
+# start_job starts a command in a process group of its own, which stop_jobs can end as a whole.
+start_job() {
+	set -m
+	"$@" </dev/null &
+	set +m
+}
+
+# stop_jobs ends the jobs that still run, and gives their processes up to 30 seconds to clean up.
+stop_jobs() {
+	local groups group deadline=$((SECONDS + 30))
+	groups=$(jobs -pr)
+	for group in $groups; do kill -- "-$group" 2>/dev/null || true; done
+	for group in $groups; do
+		while kill -0 -- "-$group" 2>/dev/null && [ $SECONDS -lt $deadline ]; do sleep 0.1; done
+	done
+}
 
 # run runs stages in turn, and prints their output as it comes.
 run() {
 	local stage
 	for stage; do
 		step "$stage"
-		record "$stage" 2>&1 | tee "$scratch/stages/$stage.log"
+		start_job run_aloud "$stage" # a job, because bash would not handle a signal before a command in the foreground has ended
+		wait $!
 	done
 }
 
+run_aloud() { record "$1" 2>&1 | tee "$scratch/stages/$1.log"; }
+
 # in_background runs stages in turn at a niceness. It prints the output of each stage when that stage has ended.
 in_background() { # NICENESS STAGE...
-	set -m # in a process group of its own, which can be ended as a whole
-	run_quietly "$@" </dev/null &
-	background+=($!)
-	set +m
+	start_job run_quietly "$@"
 }
 
 run_quietly() {
 	local stage
-	renice -n "$1" -p "$BASHPID" >/dev/null
+	renice -n "$1" -p "$BASHPID" >/dev/null 2>&1 || true # it may be refused if the whole run is nicer than that
 	for stage in "${@:2}"; do
 		record "$stage" >"$scratch/stages/$stage.log" 2>&1
 		step "$stage has ended"
 		cat "$scratch/stages/$stage.log"
 	done
-}
-
-await_background() {
-	wait
-	background=()
 }
 
 # record runs a stage, and writes down its time and result.
@@ -55,11 +66,6 @@ record() {
 	status=$?
 	set -e
 	echo "$status $((SECONDS - start))" >"$scratch/stages/$1.result"
-}
-
-stop_background() {
-	local group
-	for group in ${background[@]+"${background[@]}"}; do kill -- "-$group" 2>/dev/null || true; done
 }
 
 # print_failure repeats the failures of a stage's tests, since a dump of goroutines buries them. Otherwise it repeats the last lines.
