@@ -80,6 +80,13 @@ awaits_tags() {
 	git diff --quiet "${commit:-HEAD}" HEAD
 }
 
+# how_to_begin_again prints what to do with a release whose push was refused.
+how_to_begin_again() {
+	echo "If you have never pushed $1, delete its tags, drop its commit, and begin again:"
+	echo
+	echo "    git tag -d \$(git tag --list $1 '*/$1')"
+}
+
 # require_tags exits unless this clone has the release that the pin builds on. Without it, a new pin would sort below that release.
 require_tags() {
 	local base commit undo
@@ -87,7 +94,11 @@ require_tags() {
 		fail "This clone is shallow, and the pin needs the history. Fetch it:" "" "    git fetch --unshallow --tags"
 	fi
 	base=$(base_release "$pin")
-	if [ -z "$base" ] || has_tag "$base"; then return; fi
+	[ -n "$base" ] || return 0
+	if has_tag "$base"; then
+		is_ancestor "refs/tags/$base" HEAD && return
+		fail "The modules require the root at $pin, but the tag $base is not in the history of HEAD." "$(how_to_begin_again "$base")"
+	fi
 
 	local message=("The modules require the root at $pin, but this clone has no tag $base. Fetch the tags:" "" "    git fetch --tags https://$root")
 	if is_release "$pin"; then
