@@ -17,6 +17,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 var releases = []string{
@@ -32,6 +34,17 @@ const (
 	rootModule  = "github.com/quorumlock/quorumlock"
 	workingTree = "../.."
 )
+
+func TestMain(m *testing.M) {
+	for _, commit := range releases {
+		if out, err := exec.Command("git", "cat-file", "-e", commit).CombinedOutput(); err != nil {
+			fmt.Fprintf(os.Stderr, "the git history must have the release %s (git fetch --unshallow --tags): %v\n%s", commit, err, out)
+			os.Exit(1)
+		}
+	}
+	testenv.WaitInParallel() // a scenario spends five seconds in "quorumlock yield"
+	m.Run()
+}
 
 func output(t *testing.T, dir, program string, args ...string) []byte {
 	t.Helper()

@@ -11,7 +11,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/tests/internal/gobuild"
 )
 
@@ -40,11 +39,6 @@ func excuseTooNew(t *testing.T, commit string, promised, facts []string) (excuse
 		}
 	}
 	return excused
-}
-
-func TestMain(m *testing.M) {
-	testenv.WaitInParallel() // a scenario spends five seconds in "quorumlock yield"
-	m.Run()
 }
 
 // All that a user sees of a release must still be there after upgrading the tool, the server or both.
