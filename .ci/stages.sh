@@ -71,8 +71,9 @@ record() {
 # print_failure repeats the failures of a stage's tests, since a dump of goroutines buries them. Otherwise it repeats the last lines.
 print_failure() {
 	local log=$scratch/stages/$1.log failures
-	step "what failed in $1"
 	failures=$(grep -aE -A 12 '^ *--- FAIL|^panic:|^fatal error:|^SIG[A-Z]+:|^WARNING: DATA RACE|\[(build|setup) failed\]' "$log" || tail -n 30 "$log")
+	[ -n "$failures" ] || return 0
+	step "what failed in $1"
 	head -n 100 <<<"$failures"
 }
 
