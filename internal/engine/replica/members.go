@@ -224,6 +224,7 @@ func (r *Replica) watchMembership() {
 		retry := backoff.Exponential{Min: r.tick, Max: r.electionTimeout}
 		for {
 			if r.registry.removedCount() == len(r.shards) {
+				r.awaitLastMessages()
 				r.handleOwnRemoval(nil)
 				return
 			}
@@ -236,6 +237,15 @@ func (r *Replica) watchMembership() {
 				return
 			}
 		}
+	}
+}
+
+// awaitLastMessages gives a leader that has removed itself a heartbeat interval to send the commit of that removal. Of two voters,
+// the other could learn it from nobody else. Dragonboat does not tell when its queue of messages is empty.
+func (r *Replica) awaitLastMessages() {
+	if r.registry.removedAsLeader.Load() {
+		_, heartbeatTicks := ticks(r.electionTimeout)
+		r.awaitTimer(context.Background(), time.After(time.Duration(heartbeatTicks)*r.tick))
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 
 	"github.com/lni/dragonboat/v4/config"
 	"github.com/lni/dragonboat/v4/raftio"
@@ -26,6 +27,9 @@ type registry struct {
 	store          *peer.Store       // the peer store, which has the advertised addresses
 	storedMembers  map[uint64]string // the addresses of the initial members that the data directory has saved
 	peersOption    []string          // Options.Peers: addresses without IDs, at which replicas are discovered by probing
+
+	leads           func(shard uint64) bool // whether this replica is the leader of a shard
+	removedAsLeader atomic.Bool             // set if this replica has applied its own removal from a shard that it led
 
 	membershipChanged chan struct{}  // signaled when the membership may have changed
 	memberAdded       chan struct{}  // signaled when a member was added
@@ -82,9 +86,14 @@ func (r *registry) Remove(shard, replica uint64) {
 
 // RemoveShard is called by dragonboat when it applies this replica's removal from a shard.
 func (r *registry) RemoveShard(shard uint64) {
-	r.mu.Lock()
-	maps.DeleteFunc(r.known, func(key raftio.NodeInfo, _ string) bool { return key.ShardID == shard })
-	r.mu.Unlock()
+	if r.leads(shard) {
+		// Dragonboat may not have sent the commit of this removal yet, and it must still resolve the followers then.
+		r.removedAsLeader.Store(true)
+	} else {
+		r.mu.Lock()
+		maps.DeleteFunc(r.known, func(key raftio.NodeInfo, _ string) bool { return key.ShardID == shard })
+		r.mu.Unlock()
+	}
 	r.markSelfRemovedFrom(shard)
 }
 
