@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/vfs"
 	"github.com/stretchr/testify/require"
 
@@ -124,5 +125,27 @@ func TestLeaderOfTwoVotersCommitsItsOwnRemoval(t *testing.T) {
 		_ = leaving.Change(testenv.Within(t, electionTimeout), m.ConfigChangeID, raft.Change{Kind: raft.RemoveMember, Replica: 1}) // it may stop first
 		testenv.Eventually(t, "replica 2 is the only voter", func() bool { return len(last.Members()) == 1 })
 		c.propose(2, "alone")
+	})
+}
+
+// This is the worst order of the engine's steps: the leader steps down and applies its removal, and only then sends the commit.
+func TestRemovedLeaderCanSendItsLastMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSimulatedReplicas(t, 2)
+		c.openAll()
+		c.propose(1, "a leader is elected")
+		c.settle()
+		id, term := c.running[1].host.(*Replica).shards[0].Leader()
+		leader, follower := c.running[id].host.(*Replica), 3-id
+
+		leaderListener{leader}.LeaderUpdated(raftio.LeaderInfo{ShardID: firstShardID, Term: term})
+		leader.registry.RemoveShard(firstShardID)
+		synctest.Wait()
+		_, _, err := leader.registry.Resolve(firstShardID, follower)
+		require.NoError(t, err)
+		require.False(t, leader.transport.raftDisabled.Load())
+
+		time.Sleep(electionTimeout)
+		require.True(t, leader.transport.raftDisabled.Load())
 	})
 }

@@ -243,10 +243,12 @@ func (r *Replica) watchMembership() {
 // awaitLastMessages gives a leader that has removed itself a heartbeat interval to send the commit of that removal. Of two voters,
 // the other could learn it from nobody else. Dragonboat does not tell when its queue of messages is empty.
 func (r *Replica) awaitLastMessages() {
-	if r.registry.removedAsLeader.Load() {
-		_, heartbeatTicks := ticks(r.electionTimeout)
-		r.awaitTimer(context.Background(), time.After(time.Duration(heartbeatTicks)*r.tick))
+	if !r.registry.removedAsLeader.Load() {
+		return
 	}
+	r.recordOwnRemoval() // handleOwnRemoval records nothing if the replica is closed meanwhile
+	_, heartbeatTicks := ticks(r.electionTimeout)
+	r.awaitTimer(context.Background(), time.After(time.Duration(heartbeatTicks)*r.tick))
 }
 
 // recordRemovals permanently blocks the removed replicas, notifies them, and reports the membership change.
@@ -284,6 +286,10 @@ func (r *Replica) handleOwnRemoval(rejection *peer.Rejection) {
 		err = fmt.Errorf("%w (%w)", err, rejection)
 	}
 	r.reportFailure(err)
+	r.recordOwnRemoval()
+}
+
+func (r *Replica) recordOwnRemoval() {
 	if err := r.dir.MarkRemoved(); err != nil {
 		r.logger.Error("cannot record that this replica was removed", "err", err)
 	}

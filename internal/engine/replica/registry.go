@@ -28,8 +28,9 @@ type registry struct {
 	storedMembers  map[uint64]string // the addresses of the initial members that the data directory has saved
 	peersOption    []string          // Options.Peers: addresses without IDs, at which replicas are discovered by probing
 
-	leads           func(shard uint64) bool // whether this replica is the leader of a shard
-	removedAsLeader atomic.Bool             // set if this replica has applied its own removal from a shard that it led
+	// isLastLeader reports whether this replica is the last known leader of a shard. A leader steps down before RemoveShard.
+	isLastLeader    func(shard uint64) bool
+	removedAsLeader atomic.Bool // set if this replica has applied its own removal from a shard that it led
 
 	membershipChanged chan struct{}  // signaled when the membership may have changed
 	memberAdded       chan struct{}  // signaled when a member was added
@@ -86,7 +87,7 @@ func (r *registry) Remove(shard, replica uint64) {
 
 // RemoveShard is called by dragonboat when it applies this replica's removal from a shard.
 func (r *registry) RemoveShard(shard uint64) {
-	if r.leads(shard) {
+	if r.isLastLeader(shard) {
 		// Dragonboat may not have sent the commit of this removal yet, and it must still resolve the followers then.
 		r.removedAsLeader.Store(true)
 	} else {
