@@ -170,7 +170,8 @@ type Options struct {
 	//
 	// A secret needs at least 32 characters. An empty element is an error, so a missing variable cannot turn
 	// authentication off. An element may be the contents of a variable or a file: white space, quotes and byte order
-	// marks around it are ignored, and commas or line breaks separate several secrets. See
+	// marks around it are ignored, and commas or line breaks separate several secrets. Give only the value: a secret
+	// must not begin with a name, as a path, a reference or NAME=value does. Printing Options does not show it. See
 	// https://github.com/quorumlock/quorumlock/blob/main/docs/SECURITY.md.
 	Secrets []string
 

@@ -5,8 +5,6 @@ package secrets
 import (
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -29,6 +27,9 @@ const (
 // Parse returns the secrets in text, which are separated by commas or line breaks. It drops byte order marks, the white
 // space and quotes around each secret, and the brackets around a list. The error continues a sentence that begins with
 // the name of the text.
+//
+// Parse refuses a name beside a secret, and does not drop the name. Processes of different releases must read the same
+// secret from the same text, or they could not connect during a rolling update.
 func Parse(text string) ([]string, error) {
 	all, err := split(text)
 	if err == nil {
@@ -40,18 +41,15 @@ func Parse(text string) ([]string, error) {
 	return all, nil
 }
 
-// A comment, a separator line or a path would be a secret that everyone knows.
 var (
-	comment       = regexp.MustCompile(`(^|[\s,])#`)
+	comment       = regexp.MustCompile(`(^|\s)#`)
 	letterOrDigit = regexp.MustCompile(`[\pL\pN]`)
-	// Base64 may begin with a slash, but has no dot, dash or underscore.
-	pathForms = regexp.MustCompile(`^(\.\.?/|~/|file:|/.*[._-])`)
 )
 
 func split(text string) (all []string, err error) {
 	// typed.PEM handles the encodings of any text file.
 	text = typed.Value(string(typed.PEM([]byte(text))))
-	if strings.HasPrefix(text, "[") && strings.HasSuffix(text, "]") { // as JSON and Helm print a list
+	if isInBrackets(text) { // as JSON and Helm print a list
 		text = strings.TrimSpace(text[1 : len(text)-1])
 	}
 	isBinary := func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) }
@@ -60,10 +58,6 @@ func split(text string) (all []string, err error) {
 		return nil, errors.New("is empty")
 	case !utf8.ValidString(text) || strings.ContainsFunc(text, isBinary):
 		return nil, errors.New("is not text, as when a Kubernetes Secret has it under data instead of stringData")
-	case typed.HasUnexpandedVariable(text):
-		return nil, errors.New("seems to contain a variable or a command that was not expanded, such as $(NAME), $NAME or {{ NAME }}")
-	case comment.MatchString(text):
-		return nil, errors.New(`must contain only secrets, but has a comment that begins with "#"`)
 	}
 	hasSeveralLines := strings.Contains(text, "\n")
 	for entry := range strings.SplitSeq(text, ",") {
@@ -71,30 +65,34 @@ func split(text string) (all []string, err error) {
 			return nil, errors.New("has an empty secret before or after a comma")
 		}
 		for line := range strings.Lines(entry) {
-			switch secret, words := typed.Value(line), typed.List(line); {
-			case secret == "":
-			case !slices.ContainsFunc(words, isShort): // one word, or a list with spaces
-				all = append(all, words...)
-			case hasSeveralLines && len(words) > 1:
-				return nil, errors.New("must contain only secrets, but has several lines, and one of them has several words")
-			default: // a phrase
-				all = append(all, secret)
+			found := splitLine(line)
+			// A title or a name would be a further secret, which everyone knows.
+			mayBeTitle := hasSeveralLines || len(found) > 1
+			if mayBeTitle && slices.ContainsFunc(found, hasSeveralWords) {
+				return nil, explainOtherText(line)
 			}
+			all = append(all, found...)
 		}
 	}
 	return all, nil
 }
 
+// splitLine returns the secrets in a line without commas. Spaces separate secrets, unless the line is a passphrase.
+func splitLine(line string) []string {
+	fields := typed.List(line)
+	if slices.ContainsFunc(fields, isShort) {
+		return []string{typed.Value(line)}
+	}
+	return fields
+}
+
+func hasSeveralWords(s string) bool { return len(typed.List(s)) > 1 || severalWords.MatchString(s) }
+
+func isInBrackets(s string) bool { return strings.HasPrefix(s, "[") && strings.HasSuffix(s, "]") }
+
 func isShort(secret string) bool { return utf8.RuneCountInString(secret) < MinLen }
 
-// LooksLikePath reports whether value begins with a directory that exists. A slash alone shows nothing, because base64
-// contains slashes.
-func LooksLikePath(value string) bool {
-	rest := strings.TrimLeft(filepath.ToSlash(value), "/")
-	firstName, _, _ := strings.Cut(rest, "/")
-	info, err := os.Stat(value[:len(value)-len(rest)] + firstName)
-	return err == nil && info.IsDir()
-}
+func isLongEnough(secret string) bool { return !isShort(secret) }
 
 func check(all []string) error {
 	if len(all) == 0 {
@@ -102,12 +100,14 @@ func check(all []string) error {
 	}
 	for i, secret := range all {
 		switch n := utf8.RuneCountInString(secret); {
-		case pathForms.MatchString(secret), filepath.IsAbs(secret) && LooksLikePath(secret):
-			return errors.New("looks like a path, but must be the secret itself. For a file, app.FromEnv has QUORUMLOCK_SECRET_FILE")
 		case !letterOrDigit.MatchString(secret):
 			return errors.New("has a secret without any letter or digit")
-		case strings.HasPrefix(secret, "[") || strings.HasSuffix(secret, "]"):
+		case isInBrackets(secret):
 			return errors.New("has a bracket that does not enclose the whole list")
+		case beginsWithName(secret):
+			return explainName(secret)
+		case hasTextBesideSecret(secret):
+			return explainOtherText(secret)
 		case n >= MinLen:
 		case len(all) == 1:
 			return fmt.Errorf("has %d characters: a secret needs at least %d", n, MinLen)
@@ -120,4 +120,25 @@ func check(all []string) error {
 		return fmt.Errorf("has %d secrets, separated by commas or line breaks: the limit is %d", len(all), Max)
 	}
 	return nil
+}
+
+// explainOtherText returns the error for a line that contains something other than a secret.
+func explainOtherText(line string) error {
+	if comment.MatchString(line) {
+		return errors.New(`must contain only secrets, but has a comment that begins with "#"`)
+	}
+	return errors.New("must contain only secrets, but has other text too, such as a title, a stray quote, " +
+		"or a name as in YAML, JSON or a .env file. Keep only the value, and put a comma between two secrets")
+}
+
+// explainName returns the error for a text that begins with a name.
+func explainName(text string) error {
+	switch {
+	case strings.HasPrefix(text, "#"):
+		return explainOtherText(text)
+	case typed.HasUnexpandedVariable(text):
+		return errors.New("seems to contain a variable or a command that was not expanded, such as $(NAME), $NAME or {{ NAME }}")
+	}
+	return errors.New("must be the secret itself, but begins with a name. It looks like a path, a line of YAML, JSON or a .env file, " +
+		"or a reference that was not resolved, such as vault:app#key. Give only the value, or put the path of its file in QUORUMLOCK_SECRET_FILE")
 }

@@ -70,7 +70,7 @@ func TestRefusals(t *testing.T) {
 		strings.Repeat(first+"\n", 9): "has 9 secrets",
 		"# This file is managed by a tool that all use":           "must contain only secrets",
 		"; This file is managed by a tool that all use\n" + first: "must contain only secrets",
-		strings.Repeat("#", 40) + "\n" + first:                    "must contain only secrets",
+		strings.Repeat("#", 40) + "\n" + first:                    "without any letter or digit",
 		filepath.Join(t.TempDir(), "not", "mounted", "secret"):    "looks like a path",
 		"[]":    "is empty",
 		`"" ""`: "is empty",
@@ -80,14 +80,17 @@ func TestRefusals(t *testing.T) {
 		"~/.config/quorumlock/production/secret":                          "looks like a path",
 		"file:///run/secrets/quorumlock/secret":                           "looks like a path",
 		"/nonexistent/secrets/quorumlock/peer-secret":                     "looks like a path",
-		"[" + first + "]\n[" + second + "]":                               "has a bracket",
+		"[" + first + "]\n[" + second + "]":                               "must contain only secrets",
 		first + "\xff":                                                    "is not text",
 		first + "\x00":                                                    "is not text",
 		"$(openssl rand -base64 32)":                                      "not expanded",
 		first + ",$(NEW_SECRET)":                                          "not expanded",
 		"${" + first[:40] + "}":                                           "not expanded",
 		"{{ .Values." + first[:40] + " }}":                                "not expanded",
-		"%" + first[:40] + "%":                                            "not expanded",
+		"%THE_SECRET_OF_THE_PODS_OF_THIS_APP%":                            "not expanded",
+		"$THE_SECRET_OF_THE_PODS_OF_THIS_APP":                             "not expanded",
+		"app-${ENVIRONMENT}-${REGION}-peer-secret":                        "not expanded",
+		"[[" + first + "]]":                                               "has a bracket",
 	} {
 		_, err := Parse(text)
 		require.ErrorContains(t, err, want, "%q", text)
@@ -106,9 +109,9 @@ func FuzzParse(f *testing.F) {
 			require.NotEmpty(t, all)
 			require.False(t, slices.ContainsFunc(all, isShort))
 			for _, secret := range all { // app.FromEnv parses the text, and Open parses the result
-				if again, err := Parse(secret); err == nil {
-					require.Equal(t, []string{secret}, again)
-				}
+				again, err := Parse(secret)
+				require.NoError(t, err)
+				require.Equal(t, []string{secret}, again)
 			}
 		}
 	})
