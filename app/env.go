@@ -45,7 +45,8 @@ import (
 // White space and quotes around a value are dropped, and a path may begin with ~/. There are two exceptions, so that an
 // existing replica always finds its data: QUORUMLOCK_HOST and QUORUMLOCK_CLUSTER keep their quotes, and QUORUMLOCK_DIR
 // is taken literally if a non-empty directory has exactly that name. Both cases log a warning to slog.Default, as does
-// an unknown QUORUMLOCK_ variable in the process's environment. Warnings never contain values.
+// an unknown QUORUMLOCK_ variable in the process's environment. Warnings never contain values. The prefix QUORUMLOCK_ is
+// reserved: a later release may read any such variable, so do not use the prefix for variables of your own.
 //
 // To manage the members manually, set these lists instead of QUORUMLOCK_PEERS. Here QUORUMLOCK_JOIN has a second form,
 // a list instead of a boolean. Either list overrides QUORUMLOCK_PEERS, with a warning:
@@ -64,6 +65,9 @@ import (
 //
 // [manual membership]: https://github.com/quorumlock/quorumlock/blob/main/docs/REFERENCE.md#manual-membership
 func FromEnv(getenv func(string) string) (quorumlock.Options, error) {
+	if err := checkSecretNames(os.Environ(), getenv); err != nil {
+		return quorumlock.Options{}, fmt.Errorf("%w: %w", quorumlock.ErrOptions, err)
+	}
 	warnUnknownVariables(os.Environ(), getenv)
 	env := environment(getenv)
 	o, err := env.options()

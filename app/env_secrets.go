@@ -6,6 +6,8 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"regexp"
+	"strings"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/pkg/secrets"
@@ -48,6 +50,23 @@ func (env environment) isSet(name string) bool {
 	return env(prefix+name) != "" || isSet && value == ""
 }
 
+// misspelledSecret matches an entry of the environment in which something other than an equals sign follows the name of a
+// variable for the secret. A colon in a list of Compose gives such an entry, because base64 ends with an equals sign.
+var misspelledSecret = regexp.MustCompile(`(?i)^\W*(QUORUMLOCK_SECRET(?:_FILE)?)["']?(?:\s*:|\s+[^\s=])`)
+
+// checkSecretNames returns an error if the secret has become a part of its variable's name. The process would otherwise
+// run without authentication.
+func checkSecretNames(environ []string, getenv func(string) string) error {
+	for _, entry := range environ {
+		name, value, _ := strings.Cut(entry, "=")
+		isRead := getenv(name) == value // or else the caller takes its options from another source
+		if match := misspelledSecret.FindStringSubmatch(entry); match != nil && isRead {
+			return fmt.Errorf("%s is followed by a colon or a space, and so is not set: write %[1]s=VALUE", match[1])
+		}
+	}
+	return nil
+}
+
 func parseSecrets(source, text string) ([]string, error) {
 	all, err := secrets.Parse(text)
 	if err != nil {
@@ -69,9 +88,9 @@ func (env environment) readSecretFile() ([]string, error) {
 	switch {
 	case err == nil:
 		return parseSecrets(fmt.Sprintf("the file %q of QUORUMLOCK_SECRET_FILE", path), text)
-	case len(value) >= secrets.MinLen && !secrets.LooksLikePath(value): // err quotes the value
-		return nil, fmt.Errorf("QUORUMLOCK_SECRET_FILE (%d characters, not shown) is not the path of a readable file. "+
-			"If it is the secret itself, set QUORUMLOCK_SECRET instead", len(value))
+	case len(value) >= secrets.MinLen && !secrets.LooksLikePath(value): // err quotes the value, and the cause that it wraps does not
+		return nil, fmt.Errorf("QUORUMLOCK_SECRET_FILE (%d characters, not shown) is not the path of a readable file: %w. "+
+			"If it is the secret itself, set QUORUMLOCK_SECRET instead", len(value), errors.Unwrap(err))
 	}
 	return nil, fmt.Errorf("QUORUMLOCK_SECRET_FILE: %w", err)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/secrets"
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
@@ -36,7 +37,8 @@ func warnUnknownVariables(environ []string, getenv func(string) string) {
 			name = strings.ToUpper(name)
 		}
 		cleanName := typed.Value(name) // strips what hand-typed text may have: a byte-order mark, white space or quotes
-		if !strings.HasPrefix(strings.ToUpper(cleanName), prefix) || getenv(name) == "" {
+		isRead := getenv(name) != "" || value == "" && mayContainSecret(name)
+		if !strings.HasPrefix(strings.ToUpper(cleanName), prefix) || !isRead {
 			continue
 		}
 		short, exact := strings.CutPrefix(name, prefix)
@@ -44,6 +46,21 @@ func warnUnknownVariables(environ []string, getenv func(string) string) {
 			continue
 		}
 		warn(fmt.Sprintf("quorumlock: the variable %+q is unknown and ignored: the known ones are %s followed by %s",
-			name, prefix, strings.Join(knownVariables, ", ")))
+			withoutValue(name), prefix, strings.Join(knownVariables, ", ")))
 	}
+}
+
+// startOfName matches as much of a name as a person may have meant.
+var startOfName = regexp.MustCompile(`^\W*(?i:` + prefix + `)[A-Z_]{0,12}`)
+
+// mayContainSecret reports whether a name is long enough to contain a secret. If the equals sign after a name is missing,
+// the name reaches to the equals sign at the end of base64.
+func mayContainSecret(name string) bool { return len(name) >= len(prefix)+secrets.MinLen }
+
+// withoutValue returns the part of a name that is safe to log.
+func withoutValue(name string) string {
+	if !mayContainSecret(name) {
+		return name
+	}
+	return startOfName.FindString(name) + "..."
 }
