@@ -1,10 +1,26 @@
 package quorumlock
 
 import (
+	"fmt"
+	"slices"
+
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/secrets"
 )
+
+// Format prints o as package fmt prints any struct, but with *** in place of each secret. Programs often log their
+// configuration. Package fmt cannot call this method for an unexported field, so do not print a struct that has Options
+// in such a field.
+func (o Options) Format(f fmt.State, verb rune) {
+	if len(o.Secrets) > 0 {
+		o.Secrets = slices.Repeat([]string{"***"}, len(o.Secrets))
+	}
+	o.auth = peer.Auth{}
+	type withMethods = Options
+	type Options withMethods // has no Format to call again, and the same name for %#v
+	_, _ = fmt.Fprintf(f, fmt.FormatString(f, verb), Options(o))
+}
 
 // loadAuth sets o.auth from Secrets, TLS and AllowPlaintext, and reports what is wrong with them.
 func (o *Options) loadAuth(errorf func(string, ...any)) {

@@ -1,7 +1,10 @@
 package quorumlock
 
 import (
+	"bytes"
 	"context"
+	"fmt"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -75,4 +78,22 @@ func TestCommandsOfTheSecurityPage(t *testing.T) {
 	}
 	require.NoError(t, nodes[0].Ready(testenv.Within(t, testenv.Patience)))
 	require.Equal(t, "certificate", nodes[0].Status().PeerAuthentication)
+}
+
+func TestPrintedOptionsHideTheSecrets(t *testing.T) {
+	const secret = "Zm9yIHRlc3RzIG9ubHk6IHRoZSBmaXJzdCBzZWNyZXQ="
+	o := Options{Cluster: "billing", Secrets: []string{secret, secret}}
+	require.Contains(t, fmt.Sprintf("%+v", o), "Secrets:[*** ***] TLS:<nil> AllowPlaintext:false Cluster:billing")
+	require.Regexp(t, `^quorumlock\.Options\{`, fmt.Sprintf("%#v", o))
+
+	var printed bytes.Buffer
+	for _, value := range []any{o, &o, []Options{o}, struct{ Locks Options }{o}} {
+		for _, format := range []string{"%v", "%+v", "%#v", "%s", "%q", "%d"} {
+			fmt.Fprintf(&printed, format, value)
+		}
+		slog.New(slog.NewTextHandler(&printed, nil)).Info("starting", "options", value)
+		slog.New(slog.NewJSONHandler(&printed, nil)).Info("starting", "options", value)
+	}
+	require.NotContains(t, printed.String(), secret)
+	require.Equal(t, []string{secret, secret}, o.Secrets)
 }
