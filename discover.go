@@ -21,9 +21,9 @@ import (
 // container's own hostname. With such an entry, each instance would see only itself and start its own cluster. The
 // function asks the name server instead, and returns an error until the name server has a record.
 //
-// If a query times out or the name server fails, the function returns an error, and does not try the next search
-// domain. To skip the search domains, write the full name with a trailing dot, as in
-// "app-peers.prod.svc.cluster.local.:7000".
+// If the query in one search domain times out or fails, the function does not use the answer of another search domain.
+// It returns an error, unless the name is complete without any domain, as "app.service.consul" is. To skip the search
+// domains, write the full name with a trailing dot, as in "app-peers.prod.svc.cluster.local.:7000".
 //
 // If address is malformed, the function returns an error that matches [ErrOptions]. The node then stops, and its calls
 // return that error.

@@ -28,6 +28,9 @@ func (s sources) search(ctx context.Context, host string) ([]netip.Addr, error) 
 			return s.checkLoopback(ctx, host, name, ips, passedOver)
 		}
 		if !errors.Is(err, errNoRecords) {
+			if ips := s.searchAfterFailure(ctx, host, name, s.fullNames[i+1:]); ips != nil {
+				return ips, nil
+			}
 			return nil, fmt.Errorf("%w. No other search domain is tried after a failure. To skip the search, write the full name with a trailing dot", err)
 		}
 		passedOver = append(passedOver, name)
@@ -38,6 +41,42 @@ func (s sources) search(ctx context.Context, host string) ([]netip.Addr, error) 
 		return nil, err
 	}
 	return s.checkLoopback(ctx, host, dns.Fqdn(host), ips, passedOver)
+}
+
+// searchAfterFailure continues the search for host after a query has failed. A machine often inherits a
+// search domain whose server refuses every query, and a private network may have no server for the root. Neither must
+// hide a name that does not depend on that server.
+//
+// It returns nil for an answer that may stand in for the records of a name that has failed.
+func (s sources) searchAfterFailure(ctx context.Context, host, failed string, remaining []string) []netip.Addr {
+	needsDomain := !strings.Contains(host, ".")
+	if needsDomain || s.isInKubernetesDomain(failed) {
+		return nil
+	}
+	asWritten := dns.Fqdn(host)
+	domainHasFailed := failed != asWritten
+	for _, name := range remaining {
+		ips, err := s.lookupFullName(ctx, name)
+		switch {
+		case errors.Is(err, errNoRecords):
+		case err != nil:
+			domainHasFailed = true
+		case domainHasFailed && name != asWritten, allLoopback(ips), s.mayBeWildcard(ctx, name):
+			return nil
+		default:
+			return ips
+		}
+	}
+	return nil
+}
+
+// isInKubernetesDomain reports whether the name server of this pod's Kubernetes cluster is the authority for name.
+func (s sources) isInKubernetesDomain(name string) bool {
+	if len(s.searchDomains) == 0 {
+		return false
+	}
+	_, clusterDomain, inKubernetes := strings.Cut(s.searchDomains[0], ".svc.")
+	return inKubernetes && dns.IsSubDomain(dns.Fqdn(clusterDomain), name)
 }
 
 // lookupFullName returns errNoRecords only if the name server has said so for both IP families.
