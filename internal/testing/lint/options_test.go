@@ -59,12 +59,18 @@ func (p product) inspect(dir string, visit func(*file, ast.Node)) {
 func (p product) fields(dir, name string) map[string]string {
 	types := map[string]string{}
 	p.inspect(dir, func(_ *file, n ast.Node) {
-		if spec, ok := n.(*ast.TypeSpec); ok && spec.Name.Name == name {
-			for _, field := range spec.Type.(*ast.StructType).Fields.List {
-				for _, id := range field.Names {
-					if id.IsExported() {
-						types[id.Name] = typeName(field.Type)
-					}
+		spec, ok := n.(*ast.TypeSpec)
+		if !ok || spec.Name.Name != name {
+			return
+		}
+		structure, ok := spec.Type.(*ast.StructType)
+		if !ok { // a local type of the same name
+			return
+		}
+		for _, field := range structure.Fields.List {
+			for _, id := range field.Names {
+				if id.IsExported() {
+					types[id.Name] = typeName(field.Type)
 				}
 			}
 		}
