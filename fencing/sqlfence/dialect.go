@@ -37,6 +37,7 @@ func (d Dialect) String() string {
 // leaves the resource's token row unchanged, so it increases the counter instead. Every admission thus changes a row,
 // which lets a transaction detect that its repeatable-read snapshot is outdated: see snapshot.go.
 type statements struct {
+	quotedTable   string
 	schema        string
 	selectNothing string // returns no rows; fails if the table is missing
 	upsert        string // stores the token unless the stored one is higher; locks the row either way
@@ -45,6 +46,7 @@ type statements struct {
 	readRows      string // MySQL: reads those rows from the transaction's snapshot
 	setCounter    string // MySQL: updates the counter row
 	setTimeouts   string // PostgreSQL with IdleTimeout: lowers the timeouts for the transaction
+	hasWaitedLong string // PostgreSQL with IdleTimeout: the condition for a long wait
 	timedUpsert   string // PostgreSQL with IdleTimeout: the upsert, which fails after a long wait
 }
 
@@ -107,6 +109,7 @@ func (d Dialect) statements(table string) statements {
 	s.selectNothing = `SELECT token FROM %s WHERE 1 = 0`
 
 	name := quote + strings.ReplaceAll(table, ".", quote+"."+quote) + quote
+	s.quotedTable = name
 	if d == MySQL {
 		s.lockRows, s.readRows = fmt.Sprintf(lockRowsMySQL, name), fmt.Sprintf(readRowsMySQL, name)
 		s.setCounter = fmt.Sprintf(setCounterMySQL, name)

@@ -10,6 +10,8 @@
 //	// read, decide and write in tx
 //	return tx.Commit()
 //
+// For a transaction of pgx, call [AdmitPgx] instead. What this page says of Admit in PostgreSQL applies to it too.
+//
 // One table holds the highest admitted token per resource. Admit raises that token, and locks the resource's row until
 // tx ends. As a result:
 //
@@ -102,5 +104,7 @@
 // if it keeps a resource's token row, it also keeps a marker that was written for that token.
 //
 // The package never deletes a row. You may delete a resource's rows, and so forget its token, once no transaction for
-// it is open and none with an older token can still arrive.
+// it is open and none with an older token can still arrive. [The fencing guide] has a safe procedure.
+//
+// [The fencing guide]: https://github.com/quorumlock/quorumlock/blob/main/docs/FENCING.md#keep-the-table-small
 package sqlfence

@@ -119,14 +119,11 @@ type admitFunc func(ctx context.Context, tx *sql.Tx, resource string, t fencing.
 // admitMySQL, or admitMySQLWithSnapshotCheck, which also checks that tx's repeatable-read snapshot is current. Other
 // dialects ignore it.
 func (f *Fence) admit(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token, mysqlAdmit admitFunc) error {
-	if err := fencing.Check(ctx, resource, t); err != nil {
+	if err := checkAdmission(ctx, resource, t); err != nil {
 		return err
 	}
 	if tx == nil {
-		return errors.New("sqlfence: nil transaction")
-	}
-	if t > MaxToken {
-		return fmt.Errorf("%w: %d does not fit the SQL column, whose maximum is %d", fencing.ErrToken, t, MaxToken)
+		return errNilTx
 	}
 	admit := f.admitByConditionalUpsert
 	switch {
@@ -135,7 +132,23 @@ func (f *Fence) admit(ctx context.Context, tx *sql.Tx, resource string, t fencin
 	case f.dialect == PostgreSQL && f.idleTimeout != nil:
 		admit = f.admitPostgreSQLWithTimeout
 	}
-	err := admit(ctx, tx, resource, t)
+	return f.wrapAdmissionError(admit(ctx, tx, resource, t), resource, t)
+}
+
+var errNilTx = errors.New("sqlfence: nil transaction")
+
+func checkAdmission(ctx context.Context, resource string, t fencing.Token) error {
+	if err := fencing.Check(ctx, resource, t); err != nil {
+		return err
+	}
+	if t > MaxToken {
+		return fmt.Errorf("%w: %d does not fit the SQL column, whose maximum is %d", fencing.ErrToken, t, MaxToken)
+	}
+	return nil
+}
+
+// wrapAdmissionError adds the token and the resource to an error that lacks them. It returns nil for nil.
+func (f *Fence) wrapAdmissionError(err error, resource string, t fencing.Token) error {
 	switch {
 	case err == nil, errors.Is(err, fencing.ErrStale):
 		return err

@@ -41,7 +41,8 @@ const (
 // In PostgreSQL, also behind PgBouncer in transaction mode, it lowers idle_in_transaction_session_timeout,
 // tcp_user_timeout, tcp_keepalives_idle and tcp_keepalives_interval. In MySQL and MariaDB it lowers wait_timeout,
 // net_read_timeout, net_write_timeout and the idle transaction timeouts, in three round trips. Each Admit takes two more
-// in either. A holder that pauses too long gets SQLSTATE 25P03, error 4031 or a broken connection.
+// in either, but [AdmitPgx] takes none. A holder that pauses too long gets SQLSTATE 25P03, error 4031 or a broken
+// connection.
 //
 // After waiting for half of d, Admit retries, and others can overtake it. So choose over twice the usual wait for the
 // row. PostgreSQL logs the retry as an error that quotes "sqlfence: retrying after a long lock wait".
@@ -60,7 +61,8 @@ func (f *Fence) applyIdleTimeout() error {
 	if f.dialect == PostgreSQL {
 		d := time.Duration(ceilSeconds(*f.idleTimeout)) * time.Second
 		f.sql.setTimeouts = fmt.Sprintf(setTimeoutsPostgreSQL, d.Milliseconds(), ceilSeconds(d/2), ceilSeconds(d/4))
-		f.sql.timedUpsert = fmt.Sprintf(timedUpsertPostgreSQL, f.sql.upsert, d.Milliseconds()/2)
+		f.sql.hasWaitedLong = fmt.Sprintf(hasWaitedLongPostgreSQL, d.Milliseconds()/2)
+		f.sql.timedUpsert = fmt.Sprintf(timedUpsertPostgreSQL, f.sql.upsert, f.sql.hasWaitedLong)
 	}
 	return nil
 }

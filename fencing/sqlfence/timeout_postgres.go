@@ -32,9 +32,10 @@ LATERAL (VALUES
 //
 // Plain SQL cannot raise an error, but a failed cast quotes its input with every driver and in every language.
 const (
-	waitedLong            = "sqlfence: retrying after a long lock wait"
-	timedUpsertPostgreSQL = `WITH admitted AS (%s RETURNING 1)
-SELECT CAST(CASE WHEN clock_timestamp() - statement_timestamp() > interval '%d milliseconds'
+	waitedLong              = "sqlfence: retrying after a long lock wait"
+	hasWaitedLongPostgreSQL = `clock_timestamp() - statement_timestamp() > interval '%d milliseconds'`
+	timedUpsertPostgreSQL   = `WITH admitted AS (%s RETURNING 1)
+SELECT CAST(CASE WHEN %s
 	THEN '` + waitedLong + `' ELSE count(*)::text END AS bigint) FROM admitted`
 )
 
