@@ -134,3 +134,26 @@ func TestSuccessorOfADeadMachineWrites(t *testing.T) {
 		})
 	}
 }
+
+func TestPgxSuccessorOfQueuedTransactionsOfADeadMachineWrites(t *testing.T) {
+	testenv.SkipRealTime(t)
+	t.Parallel()
+	const queued = 12
+	d := openPostgres(t, pgx.QueryExecModeCacheStatement)
+	f := d.bounded(t, idle)
+	d.die(t, death{request: "INSERT INTO", proxied: true}, queued, func(client *database) error {
+		conn, err := client.Conn(t.Context()) // only a way to get a pgx connection that dies
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		return conn.Raw(func(raw any) error {
+			return pgx.BeginFunc(t.Context(), raw.(*stdlib.Conn).Conn(), func(tx pgx.Tx) error {
+				return sqlfence.AdmitPgx(t.Context(), f, tx, "a", 1)
+			})
+		})
+	})
+	ctx := testenv.Within(t, queued*idle*2/3) // less than one timeout for each queued transaction
+	must(t, d.viaPgx(t, nil).fencedPgx(ctx, d.bounded(t, time.Minute), "a", 2))
+	require.Equal(t, []entry{{0, 2}}, d.entries(t))
+}

@@ -11,11 +11,13 @@ import (
 	"testing"
 
 	"github.com/go-sql-driver/mysql"
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"modernc.org/sqlite"
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/fencing/sqlfence"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 const (
@@ -37,6 +39,7 @@ type attempt struct {
 type crowd struct {
 	*database
 	level  sql.IsolationLevel
+	viaPgx *pgxClient // if set, every second worker uses it
 	clock  atomic.Int64
 	issued atomic.Uint64
 
@@ -50,33 +53,51 @@ type crowd struct {
 func TestCommittedTokensNeverGoBackwards(t *testing.T) {
 	onLevels(t, func(t *testing.T, d *database, level sql.IsolationLevel) {
 		c := &crowd{database: d, level: level}
-		before := len(d.entries(t))
-		d.SetMaxOpenConns(workers)
-		d.SetMaxIdleConns(workers) // or the pool closes connections between transactions
-		var all sync.WaitGroup
-		for w := range workers {
-			all.Go(func() { c.work(t, w) })
-		}
-		all.Wait()
-
-		if len(c.committed) == 0 || c.stale == 0 {
-			t.Fatalf("%d committed, %d stale: nothing was put to the test", len(c.committed), c.stale)
-		}
-		c.checkLedger(t, before)
-		c.checkOrder(t)
-		t.Logf("%d committed, %d stale, %d failed", len(c.committed), c.stale, c.failed)
+		c.run(t)
 	})
+}
+
+func TestPgxAndDatabaseSQLTogetherNeverGoBackwards(t *testing.T) {
+	testenv.SkipSlow(t)
+	onPgx(t, func(t *testing.T, client pgxClient) {
+		for _, level := range []sql.IsolationLevel{sql.LevelReadCommitted, sql.LevelRepeatableRead, sql.LevelSerializable} {
+			c := &crowd{database: client.database, level: level, viaPgx: &client}
+			t.Run(level.String(), c.run)
+		}
+	})
+}
+
+func (c *crowd) run(t *testing.T) {
+	before := len(c.entries(t))
+	c.SetMaxOpenConns(workers)
+	c.SetMaxIdleConns(workers) // or the pool closes connections between transactions
+	var all sync.WaitGroup
+	for w := range workers {
+		all.Go(func() { c.work(t, w) })
+	}
+	all.Wait()
+
+	if len(c.committed) == 0 || c.stale == 0 {
+		t.Fatalf("%d committed, %d stale: nothing was put to the test", len(c.committed), c.stale)
+	}
+	c.checkLedger(t, before)
+	c.checkOrder(t)
+	t.Logf("%d committed, %d stale, %d failed", len(c.committed), c.stale, c.failed)
 }
 
 func (c *crowd) name(resource int) string { return fmt.Sprintf("crowd/%v/%d", c.level, resource) }
 
 func (c *crowd) work(t *testing.T, worker int) {
 	rng := rand.New(rand.NewPCG(seed, uint64(worker)))
+	try := c.try
+	if c.viaPgx != nil && worker%2 == 0 {
+		try = c.tryPgx
+	}
 	for range rounds {
 		// Scattered around a number that rises, or one high token would refuse all
 		// that follow.
 		e := entry{rng.IntN(resources), fencing.Token(c.issued.Add(1)) + fencing.Token(rng.IntN(12))}
-		a, err := c.try(t.Context(), e, rng.IntN(8) == 0)
+		a, err := try(t.Context(), e, rng.IntN(8) == 0)
 		c.mu.Lock()
 		switch {
 		case err == nil && a != nil:
@@ -112,6 +133,27 @@ func (c *crowd) try(ctx context.Context, e entry, giveUp bool) (*attempt, error)
 	}
 	a.committing = c.clock.Add(1)
 	return a, tx.Commit()
+}
+
+// tryPgx is try with pgx's own API.
+func (c *crowd) tryPgx(ctx context.Context, e entry, giveUp bool) (*attempt, error) {
+	tx, err := c.viaPgx.pool.BeginTx(ctx, pgx.TxOptions{IsoLevel: pgx.TxIsoLevel(c.level.String())})
+	if err != nil {
+		return nil, err
+	}
+	defer tx.Rollback(ctx)
+	if err := sqlfence.AdmitPgx(ctx, c.fence, tx, c.name(e.resource), e.token); err != nil {
+		return nil, err
+	}
+	a := &attempt{entry: e, admitted: c.clock.Add(1)}
+	if err := c.viaPgx.writePgx(ctx, tx, e.resource, e.token); err != nil {
+		return nil, err
+	}
+	if giveUp {
+		return nil, nil
+	}
+	a.committing = c.clock.Add(1)
+	return a, tx.Commit(ctx)
 }
 
 // isConflict reports whether the database gave up a transaction for another's

@@ -107,6 +107,8 @@ func TestBehindPgBouncer(t *testing.T) {
 		})
 	})
 	t.Run("sqlfence ends a silent holder's transaction", func(t *testing.T) { testIdleTimeout(t, p) })
+	t.Run("sqlfence fences pgx", func(t *testing.T) { testPgx(t, p) })
+	t.Run("sqlfence ends a silent holder's pgx transaction", func(t *testing.T) { testPgxIdleTimeout(t, p) })
 	// If this fails after an update of migrate, the package doc of migratelock can drop its warning.
 	t.Run("opening pgx/v5 leaks an advisory lock", func(t *testing.T) {
 		require.Zero(t, p.count(t, advisoryLocks))
