@@ -45,7 +45,8 @@ const (
 //   - ErrStop: Run returns nil.
 //   - nil: this replica joins the end of the queue and campaigns again.
 //   - any error after the term has ended, or an error that matches quorumlock.ErrLost or fencing.ErrStale: the
-//     leadership was lost. Run logs the error and campaigns again.
+//     leadership was lost. Run logs the error and campaigns again. If fencing.ErrStale ends one term after another,
+//     Node.Status has a warning.
 //   - any other error: Run returns it, unless Retry is set.
 //
 // Before it campaigns again, Run waits about 50 ms, backing off to about 2 s when terms are lost in quick succession.
@@ -71,6 +72,8 @@ func Run(ctx context.Context, node *quorumlock.Node, name string, lead func(ctx 
 	log := logqueue.New(cmp.Or(r.log, impl(node).ReportLogger()))
 	r.log = log.With("election", name)
 	defer func() { logqueue.Flush(r.log, logFlushTimeout) }()
+	r.stale = staleWarning{node: node, name: name}
+	defer r.stale.clear()
 	for {
 		start := time.Now()
 		next, err := r.campaign(ctx)
@@ -91,6 +94,9 @@ type runner struct {
 	config
 	backoff backoff.Exponential // delays after consecutive failed campaigns
 	lastErr error               // the last error of the lead function
+
+	stale       staleWarning
+	lastTermEnd time.Time
 }
 
 // An action is what Run does after a campaign.
@@ -173,11 +179,22 @@ func (r *runner) runTerm(ctx context.Context, t *Term) (action, error) {
 	}
 	r.log.Info("term began", "token", t.Token())
 	defer r.markLeading(t)()
-	next, err := r.nextAction(ctx, t, r.lead(t.ctx, t))
+	leadErr := r.lead(t.ctx, t)
+	r.updateStaleWarning(t, leadErr)
+	next, err := r.nextAction(ctx, t, leadErr)
 	if next == actionBackOff || next == actionRetry || errors.Is(t.Err(), ErrUnhealthy) {
 		r.updateStats(func(s *quorumlock.ElectionStats) { s.Failures++ })
 	}
 	return next, err
+}
+
+// updateStaleWarning records the outcome of a term. After a repair, this process may wait in the queue for good, or lead
+// for good. So the warning also ends once the next rejection is overdue.
+func (r *runner) updateStaleWarning(t *Term, err error) {
+	period := time.Since(r.lastTermEnd)
+	r.lastTermEnd = time.Now()
+	r.stale.record(t.Err(), err)
+	r.stale.expireAfter(recoveredAfter + 2*(period+r.maxBackoff))
 }
 
 // markLeading sets ElectionStats.Leading until the term ends or unmark is called.
@@ -254,6 +271,7 @@ func (r *runner) awaitHealth(ctx context.Context) error {
 	defer cancel()
 	_ = r.health.await(waitCtx, func(err error) (recovered func()) {
 		r.log.Warn("unhealthy, not campaigning", "err", err)
+		r.stale.clear() // or the warning would count this election twice
 		return impl(r.node).ReportElectionFailure(r.name, healthCheckFails, err)
 	})
 	return ctx.Err() // if the node has stopped, the campaign returns its error

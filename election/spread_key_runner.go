@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/spread"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -36,12 +37,16 @@ type keyRunner struct {
 
 	isHolding atomic.Bool
 	isPausing atomic.Bool
+
+	stale        staleStreak
+	lastTermTook time.Duration
 }
 
 func (r *keyRunner) run() {
 	hasReturned := false
 	defer func() {
 		if !hasReturned { // the function has called runtime.Goexit
+			r.stale.reset()
 			r.reportOutcome(nil, errGoexit)
 			r.pause(pauseAfterRefusal)
 		}
@@ -129,6 +134,8 @@ func (r *keyRunner) holdForOneTerm(hold *quorumlock.Hold, delays *backoff.Expone
 	if returnedByItself := err == nil && termErr == nil; returnedByItself && time.Since(start) < shortestTerm {
 		err = errReturnedAtOnce
 	}
+	r.stale.record(termErr, err)
+	r.lastTermTook = time.Since(start)
 	failed := r.reportOutcome(termErr, err)
 	select {
 	case <-time.After(nextDelay(delays, failed, time.Since(start))):
@@ -146,18 +153,28 @@ func (r *keyRunner) lead(t *Term, log *slog.Logger, returned chan<- struct{}) (t
 		return t.Err(), nil // the term ended just as the lock was granted
 	}
 	log.Debug("term began", "token", t.Token())
-	recovery := time.AfterFunc(recoveredAfter, func() {
+	recovery := time.AfterFunc(r.recoveryTime(), func() {
 		if t.Err() == nil {
 			r.set.clearFailure(r.Key)
 		}
 	})
 	defer func() {
-		recovery.Stop()
+		if hasRecovered := !recovery.Stop(); hasRecovered && r.stale.needsWarning() {
+			r.stale.reset()
+		}
 		t.endWithoutRelease(ErrResigned)
 		log.Debug("term ended", "token", t.Token(), "cause", t.Err())
 	}()
 	err = recovering(func() error { return r.set.lead(t.ctx, r.Key, t) })
 	return t.Err(), err
+}
+
+// recoveryTime returns how long the next term must last before the key no longer counts as failing.
+func (r *keyRunner) recoveryTime() time.Duration {
+	if r.stale.needsWarning() {
+		return recoveredAfter + 2*r.lastTermTook // the function may work for long before it writes
+	}
+	return recoveredAfter
 }
 
 // reportOutcome logs and counts the end of a term, and reports whether the term has failed.
@@ -166,7 +183,11 @@ func (r *keyRunner) reportOutcome(termErr, err error) (failed bool) {
 	switch {
 	case hasPanicked, termErr == nil && err != nil:
 		withStack(r.set.log, err).Error("function failed", "key", r.Key, "err", err)
-		r.set.setFailure(r.Key, functionFailed, err)
+		if hasPanicked || !errors.Is(err, fencing.ErrStale) {
+			r.set.setFailure(r.Key, functionFailed, err)
+		} else if r.stale.needsWarning() {
+			r.set.setFailure(r.Key, writesAreStale, err)
+		}
 	case errors.Is(termErr, quorumlock.ErrLost):
 		if r.session.Err() == nil { // the loss of the session is logged once, and not for each key
 			r.set.log.Warn("leadership lost", "key", r.Key, "cause", termErr, "err", err)

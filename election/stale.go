@@ -1,0 +1,72 @@
+package election
+
+import (
+	"errors"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/fencing"
+)
+
+// writesAreStale says in the node's warning why an election is failing. The runbook quotes it.
+const writesAreStale = "its writes keep being rejected as stale"
+
+// maxStaleWarningLifetime bounds how long a warning outlasts two rejections that were far apart.
+const maxStaleWarningLifetime = 24 * time.Hour
+
+// A staleStreak counts the consecutive terms of one election, in this process, that have ended with fencing.ErrStale.
+//
+// One rejection is normal: a deposed holder may hear of its successor from the store first. But its next term has a newer
+// token than that successor. If the store rejects that token too, it gets tokens from another cluster or another lock.
+type staleStreak struct{ terms int }
+
+// record adds the outcome of a term. termErr is why the term had ended when its function returned err, or nil.
+func (s *staleStreak) record(termErr, err error) {
+	wasRejectedAsHolder := errors.Is(err, fencing.ErrStale) && !errors.Is(termErr, quorumlock.ErrLost)
+	if wasRejectedAsHolder {
+		s.terms++
+	} else {
+		s.reset()
+	}
+}
+
+func (s *staleStreak) reset() { s.terms = 0 }
+
+func (s *staleStreak) needsWarning() bool { return s.terms > 1 }
+
+// A staleWarning counts an election in the node's warning about failing elections while its staleStreak lasts.
+// It is not safe for concurrent use.
+type staleWarning struct {
+	node *quorumlock.Node
+	name string
+
+	streak staleStreak
+	remove func()      // nil without a warning
+	expiry *time.Timer // nil unless expireAfter was called for this warning
+}
+
+// record is like that of staleStreak, and updates the warning.
+func (w *staleWarning) record(termErr, err error) {
+	if hasExpired := w.expiry != nil && !w.expiry.Stop(); hasExpired {
+		w.streak.reset()
+	}
+	w.expiry = nil
+	if removeFormer := w.remove; removeFormer != nil {
+		defer removeFormer() // after the new one is there, so that Status shows no gap
+	}
+	w.remove = nil
+	w.streak.record(termErr, err)
+	if w.streak.needsWarning() {
+		w.remove = impl(w.node).ReportElectionFailure(w.name, writesAreStale, err)
+	}
+}
+
+// expireAfter ends the warning and its streak, if there is a warning, unless record is called within d.
+func (w *staleWarning) expireAfter(d time.Duration) {
+	if w.remove != nil {
+		w.expiry = time.AfterFunc(min(d, maxStaleWarningLifetime), w.remove)
+	}
+}
+
+// clear ends the warning and the streak, as a term without an error does.
+func (w *staleWarning) clear() { w.record(nil, nil) }
