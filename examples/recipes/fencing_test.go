@@ -11,6 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
@@ -38,6 +41,26 @@ func pay(ctx context.Context, node *quorumlock.Node, db *sql.DB, fence *sqlfence
 				return err // matches fencing.ErrStale if a newer holder was admitted
 			}
 			_, err := tx.ExecContext(ctx, "INSERT INTO payments (invoice) VALUES ($1) ON CONFLICT DO NOTHING", invoice)
+			return err
+		})
+	})
+}
+
+func createFenceWithPgx(ctx context.Context, pool *pgxpool.Pool) (*sqlfence.Fence, error) {
+	fence, err := sqlfence.New(sqlfence.PostgreSQL, sqlfence.IdleTimeout(10*time.Second))
+	if err != nil {
+		return nil, err
+	}
+	return fence, sqlfence.CreateTablePgx(ctx, fence, pool)
+}
+
+func copyPayments(ctx context.Context, node *quorumlock.Node, pool *pgxpool.Pool, fence *sqlfence.Fence, rows [][]any) error {
+	return node.Do(ctx, "payments", func(ctx context.Context, token fencing.Token) error {
+		return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+			if err := sqlfence.AdmitPgx(ctx, fence, tx, "payments", token); err != nil {
+				return err // matches fencing.ErrStale if a newer holder was admitted
+			}
+			_, err := tx.CopyFrom(ctx, pgx.Identifier{"payments"}, []string{"id", "amount"}, pgx.CopyFromRows(rows))
 			return err
 		})
 	})
@@ -101,4 +124,30 @@ func tryFencing(ctx context.Context, t *testing.T, c *locktest.Cluster) {
 	require.NoError(t, put(ctx, server.URL+"/invoices/1", "invoice/1", 34, nil))
 	require.ErrorIs(t, put(ctx, server.URL+"/invoices/1", "invoice/1", 33, nil), fencing.ErrStale)
 	require.EqualError(t, put(ctx, server.URL+"/unknown", "invoice/1", 34, nil), "404 Not Found")
+}
+
+func tryPgx(ctx context.Context, t *testing.T, c *locktest.Cluster) {
+	address := os.Getenv("QUORUMLOCK_TEST_POSTGRES")
+	if address == "" {
+		t.Skip("QUORUMLOCK_TEST_POSTGRES is not set: see fencing/sqlfence/dbtest/services.sh")
+	}
+	config, err := pgxpool.ParseConfig(address)
+	require.NoError(t, err)
+	config.MaxConns = 1 // for temporary tables, as in tryFencing
+	pool, err := pgxpool.NewWithConfig(ctx, config)
+	require.NoError(t, err)
+	defer pool.Close()
+	_, err = pool.Exec(ctx, "SET search_path = pg_temp; CREATE TABLE payments (id BIGINT PRIMARY KEY, amount BIGINT)")
+	require.NoError(t, err)
+	fence, err := createFenceWithPgx(ctx, pool)
+	require.NoError(t, err)
+
+	require.NoError(t, copyPayments(ctx, c.Node(1), pool, fence, [][]any{{1, 100}, {2, 200}}))
+	require.NoError(t, pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+		return sqlfence.AdmitPgx(ctx, fence, tx, "payments", sqlfence.MaxToken) // as if a newer holder had been here
+	}))
+	require.ErrorIs(t, copyPayments(ctx, c.Node(1), pool, fence, [][]any{{3, 300}}), fencing.ErrStale)
+	var sum int
+	require.NoError(t, pool.QueryRow(ctx, "SELECT sum(amount) FROM payments").Scan(&sum))
+	require.Equal(t, 300, sum)
 }

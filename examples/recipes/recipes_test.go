@@ -4,7 +4,6 @@ package recipes
 import (
 	"bytes"
 	"context"
-	"database/sql"
 	"errors"
 	"io"
 	"maps"
@@ -16,8 +15,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/riverqueue/river"
 
 	"github.com/quorumlock/quorumlock"
@@ -25,7 +22,6 @@ import (
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/fencing/httpfence"
-	"github.com/quorumlock/quorumlock/fencing/sqlfence"
 )
 
 func oneAtATime(node *quorumlock.Node, resource func(*http.Request) string, next http.Handler) http.Handler {
@@ -193,32 +189,6 @@ func (w *invoiceWorker) Work(ctx context.Context, job *river.Job[invoiceArgs]) e
 	held, cancel := hold.Context(ctx)
 	defer cancel()
 	return w.invoice(held, job.Args.Customer, hold.Token())
-}
-
-func copyPayments(ctx context.Context, node *quorumlock.Node, db *sql.DB, fence *sqlfence.Fence, rows [][]any) error {
-	return node.Do(ctx, "payments", func(ctx context.Context, token fencing.Token) error {
-		conn, err := db.Conn(ctx)
-		if err != nil {
-			return err
-		}
-		defer conn.Close()
-		tx, err := conn.BeginTx(ctx, nil)
-		if err != nil {
-			return err
-		}
-		defer tx.Rollback()
-		if err := fence.Admit(ctx, tx, "payments", token); err != nil {
-			return err
-		}
-		err = conn.Raw(func(c any) error { // the same connection, and so the same transaction
-			_, err := c.(*stdlib.Conn).Conn().CopyFrom(ctx, pgx.Identifier{"payments"}, []string{"id", "amount"}, pgx.CopyFromRows(rows))
-			return err
-		})
-		if err != nil {
-			return err
-		}
-		return tx.Commit()
-	})
 }
 
 type cache interface {

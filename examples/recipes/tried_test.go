@@ -2,7 +2,6 @@ package recipes
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"net/http"
 	"net/http/httptest"
@@ -21,7 +20,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/fencing/httpfence"
-	"github.com/quorumlock/quorumlock/fencing/sqlfence"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
@@ -36,7 +34,7 @@ func TestThePageShowsWhatIsTried(t *testing.T) {
 	source, err := os.ReadFile("recipes_test.go")
 	require.NoError(t, err)
 	recipes := regexp.MustCompile("(?s)```go\n(.*?\n)```").FindAllStringSubmatch(string(page), -1)
-	require.Len(t, recipes, 15)
+	require.Len(t, recipes, 14)
 	for _, r := range recipes {
 		require.Contains(t, string(source), "\n"+r[1])
 		require.LessOrEqual(t, strings.Count(r[1], "\n"), longest, r[1])
@@ -109,31 +107,6 @@ func tryRiver(ctx context.Context, t *testing.T, c *locktest.Cluster) {
 	close(end)
 	require.NoError(t, <-done)
 	require.NoError(t, second.Work(ctx, job))
-}
-
-func tryPgx(ctx context.Context, t *testing.T, c *locktest.Cluster) {
-	address := os.Getenv("QUORUMLOCK_TEST_POSTGRES")
-	if address == "" {
-		t.Skip("QUORUMLOCK_TEST_POSTGRES is not set: see fencing/sqlfence/dbtest/services.sh")
-	}
-	db, err := sql.Open("pgx", address)
-	require.NoError(t, err)
-	defer db.Close()
-	_, err = db.ExecContext(ctx, "CREATE TABLE payments (id BIGINT PRIMARY KEY, amount BIGINT)")
-	require.NoError(t, err)
-	defer db.ExecContext(context.WithoutCancel(ctx), "DROP TABLE payments, recipes_fencing")
-	fence, err := sqlfence.New(sqlfence.PostgreSQL, sqlfence.Table("recipes_fencing"), sqlfence.IdleTimeout(10*time.Second))
-	require.NoError(t, err)
-	require.NoError(t, fence.CreateTable(ctx, db))
-	rows := [][]any{{1, 100}, {2, 200}}
-	require.NoError(t, copyPayments(ctx, c.Node(1), db, fence, rows))
-	require.Error(t, copyPayments(ctx, c.Node(1), db, fence, rows), "the ids are taken")
-	var sum int
-	require.NoError(t, db.QueryRowContext(ctx, "SELECT sum(amount) FROM payments").Scan(&sum))
-	require.Equal(t, 300, sum)
-
-	require.NoError(t, fence.Guard(db).Admit(ctx, "payments", sqlfence.MaxToken)) // as if a newer holder had been here
-	require.ErrorIs(t, copyPayments(ctx, c.Node(1), db, fence, [][]any{{3, 300}}), fencing.ErrStale)
 }
 
 type syncMap struct{ sync.Map }

@@ -100,8 +100,8 @@
 // The table has one small row per resource. In MySQL and MariaDB a second row, named CONCAT('sqlfence:', SHA2(resource,
 // 256)), holds a change marker. Do not give a resource such a name. The marker changes with each admission that does
 // not raise the token, so that Admit can detect an outdated snapshot. It is stored in the token column, and each change
-// raises it to at least the resource's token. A cleanup may therefore delete all rows whose token is below some value:
-// if it keeps a resource's token row, it also keeps a marker that was written for that token.
+// raises it to at least the resource's token. So if a cleanup deletes all rows whose token is below some value, and
+// keeps a resource's token row, it also keeps a marker that was written for that token.
 //
 // The package never deletes a row. You may delete a resource's rows, and so forget its token, once no transaction for
 // it is open and none with an older token can still arrive. [The fencing guide] has a safe procedure.
