@@ -113,7 +113,20 @@ func (c *Certificates) parse(pems pemContents) (*credentials, error) {
 	if err := c.check(creds); err != nil {
 		return nil, fmt.Errorf("TLS.Cert %q: %w", c.files.Cert, err)
 	}
+	if err := creds.checkUsable(); err != nil {
+		return nil, fmt.Errorf("TLS.Cert %q: %w", c.files.Cert, err)
+	}
 	return creds, nil
+}
+
+// checkUsable returns an error if no peer could connect with the certificate.
+func (creds *credentials) checkUsable() error {
+	trial := new(Certificates)
+	trial.current.Store(creds)
+	if err := (Auth{Certificates: trial}).handshakeWithSelf(); err != nil {
+		return fmt.Errorf("TLS 1.3 and this program's cryptographic policy must allow its key. A handshake with itself has failed: %w", err)
+	}
+	return nil
 }
 
 // check validates the process's own chain, and sets creds.firstToExpire.

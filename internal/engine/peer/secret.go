@@ -10,6 +10,7 @@ import (
 	"crypto/x509/pkix"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"math/big"
 )
 
@@ -30,7 +31,7 @@ type Secret struct {
 	issuer   *x509.CertPool  // tells a dialer which of its certificates to present
 }
 
-// DeriveSecret derives the credentials for a secret.
+// DeriveSecret derives the credentials for a secret. It fails if this program cannot use them.
 func DeriveSecret(secret string) (Secret, error) {
 	seed, seedErr := hkdf.Key(sha256.New, []byte(secret), nil /* salt */, secretKeyLabel, ed25519.SeedSize)
 	id, idErr := hkdf.Key(sha256.New, []byte(secret), nil /* salt */, secretIDLabel, secretIDLen)
@@ -54,7 +55,16 @@ func DeriveSecret(secret string) (Secret, error) {
 	}
 	s.cert = tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private, Leaf: leaf}
 	s.issuer.AddCert(leaf)
-	return s, nil
+	return s, s.checkUsable()
+}
+
+// checkUsable returns an error if no peer could connect with the secret.
+func (s *Secret) checkUsable() error {
+	if err := (Auth{Secrets: []Secret{*s}}).handshakeWithSelf(); err != nil {
+		return fmt.Errorf("a secret needs TLS 1.3 with Ed25519, which this program's cryptographic policy does not allow. "+
+			"Use Options.TLS with ECDSA or RSA certificates instead. A handshake with itself has failed: %w", err)
+	}
+	return nil
 }
 
 // verify checks that the peer presents the key of this secret. TLS then makes the peer sign the handshake with that

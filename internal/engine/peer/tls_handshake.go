@@ -16,6 +16,7 @@ var (
 	// errTLSAuth means that one side failed to authenticate to the other.
 	errTLSAuth        = errors.New("peer: TLS authentication failed")
 	errPeerMayLackTLS = errors.New("TLS handshake failed, and the other side may not use TLS")
+	errRemoteAlert    = errors.New("the other side does not accept this replica's certificate or handshake, and its log says why")
 
 	// errWillUsePlaintext ends a connection that is no sign of a mismatch.
 	errWillUsePlaintext = errors.New("peer: the dialer has tried TLS, and will use plaintext instead")
@@ -210,7 +211,7 @@ func classifyTLSError(err error) error {
 func wrapRemoteAlert(err error) error {
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op == "remote error" {
-		return fmt.Errorf("%w: the other side does not accept this replica's certificate or handshake, and its log says why: %w", errTLSAuth, op.Err)
+		return fmt.Errorf("%w: %w: %w", errTLSAuth, errRemoteAlert, op.Err)
 	}
 	return err
 }
