@@ -10,7 +10,7 @@ type Delays struct {
 	Sync               time.Duration `json:"sync,omitempty"`       // how long a write to the log takes
 	Stall              time.Duration `json:"stall,omitempty"`      // duration so far of a write that seems to hang
 	ReadStall          time.Duration `json:"read_stall,omitempty"` // how long read barriers have been failing on a CPU-starved replica; otherwise 0
-	CoolingDown        bool          `json:"resting,omitempty"`    // the replica recently handed off a duty and declines new ones
+	CoolingDown        bool          `json:"resting,omitempty"`    // the replica declines new duties: it recently handed one off, or a peer refuses it
 	PreviouslySlowedBy Duty          `json:"relieved,omitempty"`   // duties that made this replica slow: it recovered when it handed them off
 }
 
