@@ -1,6 +1,8 @@
 package app
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"net/http"
 	"slices"
@@ -14,7 +16,7 @@ import (
 // failed permanently, or if a check such as that of election.Watchdog returns an error. A restart does not restore a
 // lost quorum, so the probe still succeeds without one.
 func Live(node *quorumlock.Node, checks ...func() error) http.Handler {
-	return probe(func() (string, error) {
+	return probe(func(context.Context) (string, error) {
 		for _, check := range checks {
 			if err := check(); err != nil {
 				return "", err
@@ -32,13 +34,14 @@ func Live(node *quorumlock.Node, checks ...func() error) http.Handler {
 // and has removed its former ID. With Options.Discover, it responds with 503 until the instance votes, has caught up as
 // a non-voter whose vote is not needed, or five others host a replica.
 //
-// With Options.AllowPlaintext, a new process also responds with 503 while it cannot authenticate to one of its peers.
+// A new process also responds with 503 while a peer that is in contact with the cluster refuses its credentials, and
+// names that peer. That stops a change of Options.Secrets, TLS or AllowPlaintext whose first update has missed a host.
 //
 // With Options.Discover there is one exception, since a new cluster may wait for addresses that only the update can
 // remove. If listed addresses have been silent for 35 s, with no sign of a quorum or of a wrong configuration, it
 // responds with 200 and says so in the body. That does not apply with Options.Join, or once it has found the node ready.
 func Ready(node *quorumlock.Node) http.Handler {
-	return probe(func() (string, error) {
+	return probe(func(ctx context.Context) (string, error) {
 		s, report := (*internalnode.Node)(node).Diagnose()
 		if s.Err != nil {
 			return "", s.Err
@@ -47,10 +50,8 @@ func Ready(node *quorumlock.Node) http.Handler {
 		if reason := (*internalnode.Node)(node).ProbeRollout(err == nil); reason != "" {
 			return "ok: " + reason, nil
 		}
-		if err == nil {
-			err = (*internalnode.Node)(node).CheckCredentials(&s)
-		}
-		return "ok", err
+		refusal := (*internalnode.Node)(node).CheckCredentials(ctx, err == nil)
+		return "ok", cmp.Or(refusal, err) // the refusal may be why the node is not ready
 	})
 }
 
@@ -70,13 +71,13 @@ func checkReady(s *quorumlock.Status, message string) error {
 const bodyReadTimeout = time.Second
 
 // probe returns a handler that responds with 503 and the error if check fails, and otherwise with 200 and the body.
-func probe(check func() (body string, err error)) http.Handler {
+func probe(check func(context.Context) (body string, err error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ContentLength != 0 {
 			// Probes ignore the body, but net/http reads up to 256 KiB of it before it responds.
 			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyReadTimeout))
 		}
-		body, err := check()
+		body, err := check(r.Context())
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return

@@ -5,7 +5,6 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
-	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
 // This file reports listed instances that have other credentials. No founding or grant depends on this file.
@@ -40,33 +39,4 @@ func (in *Instance) describeClosingPeer(address string) string {
 		problem = "Options.Secrets is set here, and " + in.nameOf(address) + " closes the connection, as an instance without a secret may"
 	}
 	return health.Advise(problem, health.TurnAuthAdvice)
-}
-
-// authTargetsLocked returns the listed addresses that an instance with AllowPlaintext calls for the sake of
-// FindAuthError: each one once before it joins, and then those that have refused it.
-func (in *Instance) authTargetsLocked() (targets []string) {
-	if !in.cfg.Engine.Auth.AllowPlaintext {
-		return nil
-	}
-	for _, address := range in.state.List.Addresses {
-		c := in.contacts[address]
-		isUntried := c == nil && !proc.IsClosed(in.joined)
-		if isUntried || peer.IsAuthError(in.exchangeErrorLocked(address)) {
-			targets = append(targets, address)
-		}
-	}
-	return targets
-}
-
-// FindAuthError returns the name of a listed instance at which authentication has failed, and the error. The error is
-// nil if there is no such instance.
-func (in *Instance) FindAuthError() (name string, err error) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	for _, address := range in.state.List.Addresses {
-		if err := in.exchangeErrorLocked(address); peer.IsAuthError(err) {
-			return in.nameOf(address), err
-		}
-	}
-	return "", nil
 }

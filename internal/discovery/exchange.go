@@ -36,7 +36,6 @@ func (in *Instance) targetsLocked() (targets []string) {
 	if !hasLeader || !s.IsEstablished() { // an unlisted instance that still answers shows that the list is incomplete
 		targets = append(s.Sightings.Addresses(), in.delistedLocked()...)
 	}
-	targets = append(targets, in.authTargetsLocked()...)
 	switch {
 	case s.Pause.ResumedAt != 0:
 		return slices.Concat(targets, s.Sightings.Addresses(), listed)
@@ -121,6 +120,7 @@ func (in *Instance) reportLocked() *report.Report {
 
 	// The rest is for operators.
 	r.Waiting = in.waiting
+	r.ConnectsOneWay = in.cfg.Engine.Auth.ConnectsOneWay()
 	if in.state.HostErr != nil {
 		r.HostErr = peer.Printable(in.state.HostErr.Error())
 	}

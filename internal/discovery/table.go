@@ -72,7 +72,13 @@ func (in *Instance) leaderRows(ctx context.Context) (rows []report.Row) {
 	defer func() { attempt.End(in.Uptime()-start, rows != nil) }()
 	ctx, cancel := in.Clock.WithTimeout(ctx, attempt.TimeLimit)
 	defer cancel()
-	s, err := in.dial(ctx, leader)
+	return in.rowsAt(ctx, leader)
+}
+
+// rowsAt asks the instance at address for its knownRows, or returns nil. It needs no timeout, since a stream closes when
+// its other end falls silent.
+func (in *Instance) rowsAt(ctx context.Context, address string) []report.Row {
+	s, err := in.dial(ctx, address)
 	if err != nil {
 		return nil
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
@@ -32,7 +31,7 @@ type Node struct {
 	warnings *addedWarnings
 	failures *electionFailures
 
-	credentialsChecked *atomic.Bool // CheckCredentials has passed
+	credentials *credentialsCheck // nil for a client, which has no peers
 
 	forwarder *forward.ServiceForwarder // set for an instance
 
@@ -62,15 +61,18 @@ type Role interface {
 func newNode(m *session.Manager, fastTier *fast.Tier, reader protocol.Reader, tracer Tracer, r Role) *Node {
 	n := &Node{
 		manager: m, fastTier: fastTier, reader: reader, tracer: tracer, role: r,
-		warnings:           new(addedWarnings),
-		failures:           new(electionFailures),
-		credentialsChecked: new(atomic.Bool),
-		jobs:               new(NamedStats[locktype.JobStats]),
-		elections:          new(NamedStats[locktype.ElectionStats]),
-		spreads:            new(NamedStats[locktype.SpreadStats]),
+		warnings:  new(addedWarnings),
+		failures:  new(electionFailures),
+		jobs:      new(NamedStats[locktype.JobStats]),
+		elections: new(NamedStats[locktype.ElectionStats]),
+		spreads:   new(NamedStats[locktype.SpreadStats]),
 	}
-	if in, ok := r.(*Instance); ok {
-		n.forwarder = discovery.Forwarding(in.discovery).NewServiceForwarder()
+	switch role := r.(type) {
+	case *Instance:
+		n.forwarder = discovery.Forwarding(role.discovery).NewServiceForwarder()
+		n.credentials = &credentialsCheck{env: m.Env, findRefuser: discovery.NewRefuserSearch(role.discovery).Find, onResult: n.setRefused}
+	case *Replica:
+		n.credentials = &credentialsCheck{env: m.Env, findRefuser: role.findRefuser, onResult: n.setRefused}
 	}
 	m.SetRouter(n)
 	return n

@@ -1,12 +1,12 @@
 package node
 
 import (
-	"errors"
+	"context"
 	"fmt"
+	"maps"
+	"slices"
 
-	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
-	"github.com/quorumlock/quorumlock/locktype"
 )
 
 // ProbeRollout takes in whether the probe of a rolling update has found the node ready. It says why the probe should
@@ -18,31 +18,54 @@ func (n *Node) ProbeRollout(isReady bool) string {
 	return ""
 }
 
-// CheckCredentials says why the probe of a rolling update should fail although the node is ready, or returns nil. s is
-// the node's status.
-//
-// With AllowPlaintext, two new processes with different secrets can both lock, because each still reaches the old plaintext
-// processes. The cluster would split if the update removed the old processes, so the second new process must stop the update.
-// The first new process should stay ready, so a check that has passed once always passes.
-func (n *Node) CheckCredentials(s *locktype.Status) error {
-	if s.PeerAuthentication != peer.ModeOptional || n.credentialsChecked.Load() {
+// CheckCredentials names a running peer that the rolling update would cut off, or returns nil. isReady says whether the
+// probe has found the node ready. Only then does it wait for the peers, until ctx ends.
+func (n *Node) CheckCredentials(ctx context.Context, isReady bool) error {
+	switch {
+	case n.credentials == nil:
 		return nil
+	case isReady:
+		return n.credentials.await(ctx)
 	}
-	name, err := n.findAuthError(s)
-	if err == nil {
-		n.credentialsChecked.Store(true)
-		return nil
-	}
-	if m := peer.MismatchOf(err); m != 0 {
-		return errors.New(health.DescribeMismatch(m, name))
-	}
-	return fmt.Errorf("cannot connect to %s: %s", name, peer.Printable(err.Error()))
+	_, refusal := n.credentials.start(false /* isReady */)
+	return refusal
 }
 
-// findAuthError returns the name of a peer at which authentication has failed, and the error.
-func (n *Node) findAuthError(s *locktype.Status) (name string, err error) {
-	if in, ok := n.role.(*Instance); ok {
-		return in.discovery.FindAuthError()
+// setRefused keeps the slots of the fast tier away from a replica that a running peer cannot reach. That peer would lose
+// its locks in them.
+func (n *Node) setRefused(isRefused bool) {
+	if r, err := n.Replica(); err == nil {
+		r.Monitor.Delays.DeclineDuties(isRefused)
 	}
-	return firstUnreachable(s.Unreachable, peer.IsAuthError)
 }
+
+// findRefuser implements credentialsCheck.findRefuser.
+func (r *Replica) findRefuser(ctx context.Context) (name string, err error) {
+	if !r.local.Manager.IsReady() { // the health names the replicas that it lacks
+		return "", nil
+	}
+	// Each start dials all known replicas until they accept, so Unreachable also has the non-voters that refuse.
+	before := r.local.Observation()
+	ids := slices.Collect(maps.Keys(before.Voters))
+	for id := range before.Unreachable {
+		if !slices.Contains(ids, id) {
+			ids = append(ids, id)
+		}
+	}
+	ids = slices.DeleteFunc(ids, func(id uint64) bool { // do not wait for a replica that is known to be down
+		err := before.Unreachable[id]
+		return err != nil && !mayBeRefusal(err)
+	})
+	alive := r.local.Host().Alive(ctx, ids)
+	after := r.local.Observation()
+	for _, id := range slices.Sorted(maps.Keys(after.Unreachable)) {
+		if err := after.Unreachable[id]; alive[id] && mayBeRefusal(err) {
+			return peer.Printable(fmt.Sprintf("replica %d at %s", id, after.Addresses[id])), err
+		}
+	}
+	return "", nil
+}
+
+// mayBeRefusal reports whether a dial to a running replica has failed for its credentials. A replica of an earlier
+// release without TLS only closes the connection.
+func mayBeRefusal(err error) bool { return peer.IsAuthError(err) || peer.MayLackTLS(err) }

@@ -37,6 +37,20 @@ func DescribeMismatch(m peer.Mismatch, other string) string {
 	return Advise(m.Describe(other), AdviceFor(m))
 }
 
+// DescribeRefuser says that the named process is part of the cluster, and that a connection to it has failed with err.
+func DescribeRefuser(other string, err error) string {
+	problem := "cannot connect to " + other + ": " + peer.Printable(err.Error())
+	if m := peer.MismatchOf(err); m != 0 {
+		problem = m.Describe(other)
+	}
+	return Message{
+		Problem: problem,
+		Step: "Stop the update. If that process has missed an earlier update, restart it with the settings of the others. " +
+			"Otherwise correct the settings here",
+		Details: "that process is in contact with the cluster, and would lose its locks if the update went on",
+	}.String()
+}
+
 // AdviceFor returns the step that ends a mismatch.
 func AdviceFor(m peer.Mismatch) string {
 	if m == peer.SecretsDiffer {

@@ -62,6 +62,9 @@ type Report struct {
 	// HostErr tells operators why its last replica has failed, until another has caught up. Releases up to afb84e41 omit it.
 	HostErr string `json:"host_error,omitempty"`
 
+	// ConnectsOneWay says that all peers use the same credentials to reach it. Releases up to afb84e41 omit it.
+	ConnectsOneWay bool `json:"one_way,omitempty"`
+
 	// These times are in Unix milliseconds.
 	Clock      int64 `json:"clock,omitempty"`       // its wall clock
 	AgreedTime int64 `json:"agreed_time,omitempty"` // the time on which most clocks agree, if they do

@@ -59,6 +59,12 @@ func (a Auth) Mode() string {
 	return "secret or certificate"
 }
 
+// ConnectsOneWay reports whether the process accepts only plaintext, or only one secret. Certificates do not count,
+// since two peers may have them from different authorities.
+func (a Auth) ConnectsOneWay() bool {
+	return len(a.Secrets) <= 1 && a.Certificates == nil && !a.AllowPlaintext
+}
+
 // The ALPN protocols that a dialer offers tell the other end which credentials it has.
 const (
 	// alpnProtocol selects the certificates. It also prevents another service with a certificate for the same host from
