@@ -2,6 +2,8 @@ package discovery_test
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/app"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -133,6 +136,27 @@ func TestSecondUpdateStopsWhateverTheRoleOfTheHost(t *testing.T) {
 	}
 }
 
+// The leader accepts both, so the new instance becomes a voter beside the host.
+func TestInstanceThatStopsAnUpdateTakesNoSlot(t *testing.T) {
+	testenv.SkipSlow(t)
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(3))
+		d.Configure = withSecrets(secretA, secretB)
+		d.Up()
+		d.Configure = withSecrets(secretA)
+		missed := d.Add(1)[0]
+		requireProbePasses(missed, time.Minute)
+		requireHeld := holdEverywhere(missed)
+
+		d.Configure = withSecrets(secretB)
+		first := d.Add(1)[0]
+		require.Contains(t, requireProbeFails(first, 3*time.Minute), missed.Address)
+		require.Contains(t, d.Voters(), first)
+		require.Zero(t, first.Stats().SlotsOwned)
+		requireHeld()
+	})
+}
+
 // Only the leader hears from an instance without a replica, and no replica dials it.
 func TestProbeNamesAnInstanceWithoutAReplica(t *testing.T) {
 	testenv.SkipSlow(t)
@@ -222,4 +246,23 @@ func TestAllProcessesRestartInTheMiddleOfARotation(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The dial to a silent address takes longer than the probe's client waits.
+func TestCheckOfCredentialsOutlivesAShortProbe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(2), withSecrets(secretA, secretB)).Up()
+		pods := d.Add(2)
+		d.Partition(pods[0])
+		added := pods[1]
+		require.NoError(t, added.Ready(testenv.Within(t, time.Minute)))
+		probe := func() *httptest.ResponseRecorder {
+			w := httptest.NewRecorder()
+			app.Ready(added.Node).ServeHTTP(w, httptest.NewRequestWithContext(testenv.Within(t, 100*time.Millisecond), http.MethodGet, "/ready", nil))
+			return w
+		}
+		require.Contains(t, probe().Body.String(), "checking that the running processes accept")
+		time.Sleep(2 * time.Second)
+		require.Equal(t, http.StatusOK, probe().Code)
+	})
 }
