@@ -25,6 +25,7 @@ func TestLockOutlastsUpdateAndRollback(t *testing.T) {
 			c := newInstances(t, protocol.Replica{Groups: 1, IsTemporary: true, Auth: auth})
 			c.start(t, afb84e41)
 			id := c.awaitVoters(t)
+			c[0].requireAuthentication(auth)
 			updates := []update{{current, auth}, {afb84e41, auth}}
 
 			// The client has no DNS to follow, so it gets the addresses of the successors in advance.
@@ -40,8 +41,39 @@ func TestLockOutlastsUpdateAndRollback(t *testing.T) {
 				successors = successors[1:]
 				client.must("Validate", hold)
 				c[i].requireSees(hold)
+				c[i].requireAuthentication(auth)
+				c[i].awaitProbe()
 			})
 			require.Equal(t, id, c.awaitVoters(t), "a new cluster was founded")
 		})
 	}
+}
+
+// As in the StatefulSet, each replica restarts on its directory.
+func TestLockOutlastsUpdateAndRollbackOfPeersWithASecret(t *testing.T) {
+	t.Parallel()
+	auth := protocol.Auth{Secrets: []string{strings.Repeat("a", 32)}}
+	c := bootstrapFromPeers(t, afb84e41, protocol.Replica{Groups: 1, Auth: auth})
+	c[0].requireAuthentication(auth)
+	client, _ := connect(t, afb84e41, c, "")
+	hold := client.acquire("held throughout")
+
+	c.updateUnderLoad(t, []update{{current, auth}, {afb84e41, auth}}, func(t *testing.T, i int, u update) {
+		c.restartReplica(t, i, u)
+		client.must("Validate", hold)
+		c[i].requireSees(hold)
+		c[i].requireAuthentication(auth)
+		c[i].awaitProbe()
+	})
+	c.awaitMembers(t)
+}
+
+// requireAuthentication checks that the process has not ignored its secret.
+func (p *process) requireAuthentication(auth protocol.Auth) {
+	p.t.Helper()
+	want := "none"
+	if len(auth.Secrets) > 0 {
+		want = "secret"
+	}
+	require.Equal(p.t, want, ask[string](p, "PeerAuthentication", none))
 }
