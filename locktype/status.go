@@ -41,6 +41,9 @@ type Status struct {
 	// Options.AllowPlaintext. In those two cases, anyone who reaches the peer port can take any lock. It is empty on a
 	// remote client, which has no peer port.
 	PeerAuthentication string
+	// SecretCount is the number of different secrets that this process has from Options.Secrets. Every process must have
+	// two before a rotation removes the old one.
+	SecretCount int
 	// Certificate is when this replica's TLS certificate expires, or an authority that it depends on if that is earlier.
 	// It is zero without Options.TLS.
 	Certificate time.Time

@@ -118,9 +118,11 @@ func (in *Instance) reportLocked() *report.Report {
 	r.Hurried = in.hurried
 	r.Available = in.isAvailableLocked()
 
+	r.ConnectsOneWay = in.cfg.Engine.Auth.ConnectsOneWay()
+
 	// The rest is for operators.
 	r.Waiting = in.waiting
-	r.ConnectsOneWay = in.cfg.Engine.Auth.ConnectsOneWay()
+	r.SecretCount = in.cfg.Engine.Auth.SecretCount()
 	if in.state.HostErr != nil {
 		r.HostErr = peer.Printable(in.state.HostErr.Error())
 	}

@@ -117,6 +117,7 @@ func (in *Instance) knownRows() (rows []report.Row) {
 		if contact := in.contacts[address]; r != nil {
 			row.Zone = r.Zone
 			row.Level = r.Level
+			row.SecretCount = r.SecretCount
 		} else if contact != nil && contact.Err != nil {
 			row.Error = describeExchangeError(contact.Err)
 		}

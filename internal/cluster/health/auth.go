@@ -12,6 +12,7 @@ const PlaintextWarning = "Options.AllowPlaintext is set, so anyone who reaches t
 // AddAuthStatus adds to s how peers are authenticated, and what needs attention in that.
 func AddAuthStatus(s *locktype.Status, auth peer.Auth) {
 	s.PeerAuthentication = auth.Mode()
+	s.SecretCount = auth.SecretCount()
 	if auth.AllowPlaintext {
 		s.Warnings = append(s.Warnings, PlaintextWarning)
 	}

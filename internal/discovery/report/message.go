@@ -71,4 +71,6 @@ type Row struct {
 	Voting  bool   `json:"voting,omitempty"`
 	Answers bool   `json:"answers,omitempty"`
 	Error   string `json:"error,omitempty"` // why it does not answer; empty if it was not asked
+
+	SecretCount int `json:"secret_count,omitempty"` // 0 also if it is unknown
 }

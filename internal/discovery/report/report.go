@@ -62,6 +62,8 @@ type Report struct {
 	// HostErr tells operators why its last replica has failed, until another has caught up. Releases up to afb84e41 omit it.
 	HostErr string `json:"host_error,omitempty"`
 
+	// SecretCount is only shown to operators. Releases up to afb84e41 omit it.
+	SecretCount int `json:"secret_count,omitempty"`
 	// ConnectsOneWay says that all peers use the same credentials to reach it. Releases up to afb84e41 omit it.
 	ConnectsOneWay bool `json:"one_way,omitempty"`
 

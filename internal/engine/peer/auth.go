@@ -59,6 +59,15 @@ func (a Auth) Mode() string {
 	return "secret or certificate"
 }
 
+// SecretCount returns the number of different secrets. A repeated secret must not look like a step of a rotation.
+func (a Auth) SecretCount() int {
+	protocols := make(map[string]bool)
+	for _, s := range a.Secrets {
+		protocols[s.protocol] = true
+	}
+	return len(protocols)
+}
+
 // ConnectsOneWay reports whether the process accepts only plaintext, or only one secret. Certificates do not count,
 // since two peers may have them from different authorities.
 func (a Auth) ConnectsOneWay() bool {
