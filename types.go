@@ -136,6 +136,7 @@ const (
 //   - Unreachable lists recent connection failures, and MemberChanges lists recent membership changes.
 //   - Level is the cluster's feature level, and MaxLevel is the highest level that this version supports.
 //   - PeerAuthentication says what a peer must have to connect, such as "secret" or "none".
+//   - SecretCount is the number of different secrets that this process has.
 //   - Certificate is the earliest expiry in the TLS certificate's chain. That period began at CertificateStart.
 //   - SchedulingDelay is how long a goroutine of this process waits for a processor.
 //

@@ -45,6 +45,7 @@ func toAPIInstances(s quorumlock.Status, t node.InstanceTable) (all []api.Member
 	for _, r := range t.Rows {
 		m := toAPIMember(s, quorumlock.Member{ID: r.Replica, Address: r.Address, Zone: r.Zone, Voting: r.Voting, MaxLevel: int(r.Level)})
 		m.InstanceName, m.Client, m.Self, m.Trouble = r.Name, r.Client, r.Name == t.Self, cmp.Or(m.Trouble, r.Error)
+		m.SecretCount = r.SecretCount
 		if m.Reachable == nil && r.Answers || r.Error != "" { // a voter's instance may answer while its replica is stalled
 			m.Reachable = &r.Answers
 		}

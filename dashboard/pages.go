@@ -134,7 +134,7 @@ func (h *handler) loadCluster(ctx context.Context) clusterPage {
 		Epoch: s.Epoch, // increases at each start of the process
 		Ready: s.Ready, Sessions: s.Sessions, Holds: s.Holds, Waits: s.Waits,
 		Level: s.Level, MaxLevel: s.MaxLevel, // feature levels (format versions): the active one, and the highest supported
-		Warnings: warnings, Members: []api.Member{}, PeerAuthentication: s.PeerAuthentication,
+		Warnings: warnings, Members: []api.Member{}, PeerAuthentication: s.PeerAuthentication, SecretCount: s.SecretCount,
 		Clients: len(clients), Client: s.Client,
 		Link:  s.Link, // on a client, the ID of the replica that it is connected to
 		Slots: slots, MemberChanges: toAPIMemberChanges(s, instances.Names),

@@ -27,6 +27,11 @@ type clusterPage struct {
 // MultiGroup reports whether the cluster has several Raft groups. The page shows the table of groups only then.
 func (p clusterPage) MultiGroup() bool { return len(p.Groups) > 1 }
 
+// SeveralSecrets reports whether an instance is in the middle of a rotation. The page then shows the count of each.
+func (p clusterPage) SeveralSecrets() bool {
+	return slices.ContainsFunc(p.Instances, func(m api.Member) bool { return m.SecretCount > 1 })
+}
+
 type lockPage struct {
 	api.Lock
 	SuccessMessage string `json:"-"`

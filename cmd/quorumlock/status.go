@@ -124,6 +124,9 @@ func formatStatus(all []replicaStatus) string {
 	if len(best.Slots) > 0 {
 		text += "\n" + formatSlots(best.Slots)
 	}
+	if lines := formatSecretCounts(all, best.Instances); lines != "" {
+		text += "\n" + lines
+	}
 	if lines := formatPeerAuthentication(all); lines != "" {
 		text += "\n" + lines
 	}

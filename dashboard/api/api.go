@@ -48,6 +48,8 @@ type Cluster struct {
 	// What a peer must have to connect to this process: "secret", "certificate", "secret or certificate", "optional" or
 	// "none". The last two let anyone connect. Absent on a remote client.
 	PeerAuthentication string `json:"peerAuthentication,omitempty"`
+	// How many different secrets this process has. Absent if it has none, or runs an earlier release.
+	SecretCount int `json:"secretCount,omitempty"`
 
 	// Deprecated: Use Groups[0].Leader.
 	Leader uint64 `json:"leader"`
@@ -105,6 +107,7 @@ type Member struct {
 	Clients      *int      `json:"clients,omitempty"`      // number of clients connected to the replica
 	InstanceName string    `json:"instanceName,omitempty"` // with Options.Discover, its host; host@address if several share that, and the address if it is unknown
 	Client       uint64    `json:"client,omitempty"`       // in "instances", the ID of the client that has the instance's sessions, holds and waits
+	SecretCount  int       `json:"secretCount,omitempty"`  // in "instances", how many different secrets it has; absent if none or unknown
 
 	// Deprecated: Use NonVoting.
 	NoVote bool `json:"noVote,omitempty"`
