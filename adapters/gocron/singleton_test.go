@@ -1,6 +1,8 @@
 package gocronlock
 
 import (
+	"bytes"
+	"log"
 	"strings"
 	"sync"
 	"testing"
@@ -77,4 +79,20 @@ func TestSingletonModeHoldsAcrossReplicas(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestOverlapIsSilentWithoutALogger(t *testing.T) {
+	var logged bytes.Buffer
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&logged) // slog.Default writes there
+	synctest.Test(t, func(t *testing.T) {
+		node := locktest.New(t, locktest.Config{Replicas: 1, Options: func(o *quorumlock.Options) { o.Logger = nil }}).Node(1)
+		_, err := node.Acquire(t.Context(), "job#singleton")
+		require.NoError(t, err)
+		startInterval(t, node, time.Second, func() { t.Error("the job ran") },
+			gocron.WithGlobalJobOptions(gocron.WithSingletonMode(gocron.LimitModeReschedule)))
+		time.Sleep(5500 * time.Millisecond)
+		require.NotZero(t, node.Stats().Jobs["job"].Skips)
+	})
+	require.Empty(t, logged.String())
 }

@@ -1,6 +1,9 @@
 package robfigcron
 
 import (
+	"bytes"
+	"log"
+	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,4 +28,24 @@ func TestRunWhoseLockIsRefusedIsCounted(t *testing.T) {
 		job.Run()
 		require.EqualValues(t, 1, node.Stats().Jobs["billing/report"].Skips)
 	})
+}
+
+func TestOverlapIsLoggedOnlyToTheNodesLogger(t *testing.T) {
+	var byDefault, byNode bytes.Buffer
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&byDefault) // slog.Default writes there
+	for _, logger := range []*slog.Logger{nil, slog.New(slog.NewTextHandler(&byNode, nil))} {
+		synctest.Test(t, func(t *testing.T) {
+			node := locktest.New(t, locktest.Config{Instances: 1, Options: func(o *quorumlock.Options) { o.Logger = logger }}).Node(1)
+			_, err := node.Acquire(t.Context(), "report#singleton")
+			require.NoError(t, err)
+			wrap := Once(node, "report", cron.Every(time.Second), Options{Singleton: true})
+			job := wrap(cron.FuncJob(func() { t.Error("the job ran") }))
+			time.Sleep(time.Second)
+			job.Run()
+			require.EqualValues(t, 1, node.Stats().Jobs["report"].Skips)
+		})
+	}
+	require.Empty(t, byDefault.String())
+	require.Contains(t, byNode.String(), "runs skipped")
 }

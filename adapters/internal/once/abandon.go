@@ -28,7 +28,12 @@ func abandon(n *node.Node, job string, planned time.Time, err error) {
 		n.JobLogger(job).Warn("a claimed run is abandoned, because its scheduler or node is stopping", "err", err)
 		return
 	}
-	n.ReportSkipped(n.JobLogger(job), job, cron.RunsAt(planned), err)
+	log := n.JobLogger(job)
+	if errors.Is(err, quorumlock.ErrHeld) {
+		// The user has asked to skip a run that would overlap. That is no fault, so a node without a logger stays silent.
+		log = n.SessionManager().Log.With("job", job)
+	}
+	n.ReportSkipped(log, job, cron.RunsAt(planned), err)
 }
 
 func isShutdown(err error) bool {
