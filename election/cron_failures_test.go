@@ -4,14 +4,18 @@ import (
 	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/locktest"
 )
 
 func TestRetriesBackOffAfterRepeatedDeaths(t *testing.T) {
@@ -127,5 +131,92 @@ func TestFailedLastRunStaysInTheStatsForAnHour(t *testing.T) {
 		require.EqualValues(t, 1, statsOf(nodes[0]).Failures)
 		advanceTo(3700)
 		require.Empty(t, nodes[0].Stats().Jobs)
+	})
+}
+
+// No process waits for Cron before it calls Shutdown. Two deaths would delay the third attempt by five minutes.
+func TestShutdownDuringARunIsNoDeath(t *testing.T) {
+	shutDown := func(ctx context.Context, n *quorumlock.Node) error { return n.Shutdown(ctx) }
+	for name, stop := range map[string]func(context.Context, *quorumlock.Node) error{
+		"Shutdown": shutDown,
+		"with the signal's context": func(ctx context.Context, n *quorumlock.Node) error {
+			ctx, cancel := context.WithCancel(ctx)
+			cancel()
+			return shutDown(ctx, n)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withJob(t, func(t *testing.T, x *simtest.Sim, j *cronJob, replicas []*quorumlock.Node) {
+				nodes, closeAll := clients(t, x, 3)
+				defer closeAll()
+				nodes = append(nodes, replicas[:2]...)
+				j.work = func(ctx context.Context, a attempt) error {
+					if a.number <= 4 {
+						assert.NoError(t, stop(context.WithoutCancel(ctx), a.node))
+					}
+					return nil
+				}
+				defer j.start(eachHour, election.AtLeastOnce(), nodes...)()
+				advanceTo(60)
+				require.Equal(t, []int{0, 0, 0, 0, 0}, j.planned())
+				require.NotZero(t, onlyJob(t, x.Node(5)).Tick)
+				require.False(t, onlyJob(t, x.Node(5)).Failed)
+				require.NotContains(t, j.logged(), "died")
+			})
+		})
+	}
+}
+
+// Shutdown begins while the claim, the job's function or the outcome is in progress.
+func TestShutdownAtAnyStepOfAnAttemptIsNoDeath(t *testing.T) {
+	step := time.Duration(testenv.Sized(t, 4, 20)) * time.Millisecond
+	for delay := time.Duration(0); delay < 200*time.Millisecond; delay += step {
+		synctest.Test(t, func(t *testing.T) {
+			c := locktest.New(t, locktest.Config{Replicas: 3, Seed: testenv.Seed(t)})
+			c.Delay(5 * time.Millisecond)
+			j := &cronJob{t: t, work: func(ctx context.Context, a attempt) error {
+				_ = takes(20*time.Millisecond)(ctx, a)
+				return errDown
+			}}
+			stop := j.start(eachHour, election.AtLeastOnce(), c.Node(1))
+			time.Sleep(delay)
+			require.NoError(t, c.Node(1).Shutdown(t.Context()))
+			stop()
+			defer j.start(eachHour, election.AtLeastOnce(), c.Node(2))()
+			time.Sleep(2 * time.Second)
+			require.NotContains(t, j.logged(), "died", "after %v", delay)
+		})
+	}
+}
+
+func TestShutdownBetweenDeathsDoesNotResetTheirCount(t *testing.T) {
+	withJob(t, func(t *testing.T, x *simtest.Sim, j *cronJob, _ []*quorumlock.Node) {
+		nodes, closeAll := clients(t, x, 5)
+		defer closeAll()
+		j.work = func(ctx context.Context, a attempt) error {
+			if a.number == 2 {
+				return a.node.Shutdown(context.WithoutCancel(ctx))
+			}
+			return dies(ctx, a)
+		}
+		defer j.start(election.Every(5*time.Minute), election.AtLeastOnce(), nodes...)()
+		advanceTo(290)
+		require.Len(t, j.all(), 3)
+		require.Contains(t, j.logged(), "run given up")
+	})
+}
+
+func TestShutdownDuringARunNeedsNoQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ttl = 10 * time.Second
+		c := locktest.New(t, locktest.Config{Instances: 3, Seed: testenv.Seed(t), Options: func(o *quorumlock.Options) { o.SessionTTL = ttl }})
+		j := &cronJob{t: t, work: takes(time.Hour)}
+		defer j.start(eachHour, election.AtLeastOnce(), c.Node(1))()
+		time.Sleep(time.Second)
+		require.Len(t, j.all(), 1)
+		c.Isolate(1)
+		began := time.Now()
+		require.NoError(t, c.Node(1).Shutdown(t.Context()))
+		require.Less(t, time.Since(began), 2*ttl)
 	})
 }

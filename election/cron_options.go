@@ -29,7 +29,7 @@ func StartingDeadline(deadline time.Duration) Option {
 // AtLeastOnce makes Cron repeat a run that has failed or whose process has died, until it succeeds or the next run is due.
 // The delay grows from a second to about a minute, and is shorter if runs are less than 10 s apart. A run may be what
 // kills its process, so the delay is 5 minutes after the second death without a success, and then doubles up to an hour.
-// After the third death, new runs wait for that delay too.
+// After the third death, new runs wait for that delay too. Node.Shutdown during a run is no death, but Node.Close is.
 // A process that stops leaves the retry to the newest process, as with [PreferNewest].
 //
 // The job must be idempotent for each planned time: see fencing.IdempotencyKey. A run that has succeeded is repeated too if

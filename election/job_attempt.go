@@ -19,7 +19,7 @@ type outcome struct {
 }
 
 // attempt claims the plan's attempt, and makes it. The job's own error is only reported.
-func (r *jobRunner) attempt(ctx context.Context, hold *quorumlock.Hold, plan *cron.Plan) (outcome, error) {
+func (r *jobRunner) attempt(ctx context.Context, hold *quorumlock.Hold, guard *shutdownGuard, plan *cron.Plan) (outcome, error) {
 	a := plan.Attempt
 	won, err := r.claim(ctx, hold, plan)
 	isRetry := plan.Claim == 0
@@ -33,7 +33,7 @@ func (r *jobRunner) attempt(ctx context.Context, hold *quorumlock.Hold, plan *cr
 	case r.planner.IsTooLate(a.Run, r.now()): // the claim has waited for the cluster, or the process was paused
 		err = cron.ErrTooLate
 	default:
-		err = r.run(ctx, hold, plan)
+		err = guard.during(a, func() error { return r.run(ctx, hold, plan) })
 	}
 	r.planner.Settle(a.Run)
 	if err != nil {

@@ -110,11 +110,15 @@ func (r *jobRunner) withLock(ctx context.Context) error {
 	holdCtx, cancel := hold.Context(ctx)
 	defer cancel()
 	var result outcome
-	defer func() { r.finish(ctx, hold, result) }()
+	guard := newShutdownGuard()
+	defer func() { r.finish(ctx, hold, guard, result) }()
 
 	plan, err := r.awaitTurn(holdCtx)
 	if err == nil {
-		result, err = r.attempt(ctx, hold, &plan)
+		err = guard.begin(r, hold)
+	}
+	if err == nil {
+		result, err = r.attempt(ctx, hold, guard, &plan)
 	}
 	if err != nil {
 		return cmp.Or(hold.Err(), err)
@@ -178,18 +182,23 @@ func (r *jobRunner) prepare(ctx context.Context) (cron.Plan, error) {
 // endAbandoned records the end of an attempt whose process has left no outcome.
 func (r *jobRunner) endAbandoned(ctx context.Context, a cron.Attempt) error {
 	if isReported := a.Run == r.lastFailure.Run && a.Number == r.lastFailure.Number; !isReported {
-		r.reportFailure(a, errAbandoned)
+		cause := errAbandoned
+		if a.State == cron.Failed {
+			cause = errInterrupted
+		}
+		r.reportFailure(a, cause)
 	}
 	return r.recordFailure(ctx, a, cron.Died)
 }
 
 // finish records the outcome of an attempt, if there was one, and gives up the job's lock.
-func (r *jobRunner) finish(ctx context.Context, hold *quorumlock.Hold, result outcome) {
+func (r *jobRunner) finish(ctx context.Context, hold *quorumlock.Hold, guard *shutdownGuard, result outcome) {
 	detached, stop := r.detach(ctx)
 	defer stop()
 	if err := r.recordOutcome(detached, result); err != nil {
 		r.log.Warn("the outcome of a run was not recorded", "planned", cron.Time(result.Run), "err", err)
 	}
+	guard.end()
 	// A rolling update will also stop the process that has waited longest, and so interrupt its retry.
 	if leavesRetry := ctx.Err() != nil && r.planner.AtLeastOnce && !result.succeeded; leavesRetry {
 		if err := handOverToNewest(detached, r.node, hold); err != nil {

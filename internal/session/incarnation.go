@@ -211,6 +211,7 @@ func (m *RemoteManager) Resumed() []*Hold { return slices.Clone(m.inheritedHolds
 // Detach ends all sessions locally without closing them in the cluster, so that the next incarnation can resume them.
 // Waiting requests are canceled.
 func (m *RemoteManager) Detach(ctx context.Context) error {
+	m.shutdownHooks.run(ctx, nil)
 	m.Mu.Lock()
 	for _, s := range m.sessions {
 		if s.state == sessionEnded {

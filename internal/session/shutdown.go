@@ -13,7 +13,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
-// CloseSessions closes every session, and waits until the cluster has ended them or has lost its quorum.
+// CloseSessions closes every session, and waits until the cluster has ended them or has lost its quorum. Before that,
+// it calls the hooks of BeforeShutdown.
 //
 // awaitQuorumLoss returns true once the quorum is lost, and false if its ctx ends first. It receives a function,
 // expired, that reports whether a running cluster would have expired the sessions by now.
@@ -27,6 +28,9 @@ import (
 func (m *Manager) CloseSessions(
 	ctx context.Context, awaitQuorumLoss func(ctx context.Context, expired func() bool) bool, leaveFastTier func(context.Context) error,
 ) (quorumLost bool, err error) {
+	m.shutdownHooks.run(ctx, func(ctx context.Context) {
+		awaitQuorumLoss(ctx, func() bool { return false }) // the sessions are open, so a hook sees their expiry itself
+	})
 	remaining := m.stopSessions(func(s *Session) bool { return !s.closesLast }) // all that the cluster has not ended yet
 	waiting, stop := context.WithCancelCause(ctx)
 	var watch sync.WaitGroup

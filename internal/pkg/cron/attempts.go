@@ -10,7 +10,7 @@ type AttemptState int
 const (
 	Begun  AttemptState = 0
 	Died   AttemptState = 1 // the next holder of the lock found no outcome
-	Failed AttemptState = 2 // the process recorded a failure itself
+	Failed AttemptState = 2 // the process recorded a failure itself, or its shutdown
 )
 
 // An Attempt is one call of a job's function. AttemptMark holds the latest, unless that is a first attempt that has not failed.
