@@ -3,6 +3,7 @@ package election_test
 import (
 	"context"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
@@ -218,5 +220,78 @@ func TestShutdownDuringARunNeedsNoQuorum(t *testing.T) {
 		began := time.Now()
 		require.NoError(t, c.Node(1).Shutdown(t.Context()))
 		require.Less(t, time.Since(began), 2*ttl)
+	})
+}
+
+// The process that finds a loss begins the next run, and then stops. No other process has run the job before that.
+func TestLostRunOutlastsTheProcessThatFoundIt(t *testing.T) {
+	type lastLoss func(quorumlock.JobStats) time.Time
+	lastSkip := func(s quorumlock.JobStats) time.Time { return s.LastSkip }
+	lastFailure := func(s quorumlock.JobStats) time.Time { return s.LastFailure }
+	deadline := election.StartingDeadline(30 * time.Second)
+	for name, c := range map[string]struct {
+		opts       []election.Option
+		fails      bool // the run of second 60
+		resumesAt  int  // after an outage from second 70
+		shown, not []lastLoss
+	}{
+		"skipped":                    {resumesAt: 190, shown: []lastLoss{lastSkip}},
+		"skipped, with AtLeastOnce":  {opts: []election.Option{election.AtLeastOnce()}, resumesAt: 190, shown: []lastLoss{lastSkip}, not: []lastLoss{lastFailure}},
+		"given up":                   {opts: []election.Option{election.AtLeastOnce()}, fails: true, resumesAt: 130, shown: []lastLoss{lastFailure}, not: []lastLoss{lastSkip}},
+		"given up, and then skipped": {opts: []election.Option{election.AtLeastOnce()}, fails: true, resumesAt: 190, shown: []lastLoss{lastFailure, lastSkip}},
+		"failed, and then too late":  {opts: []election.Option{deadline}, fails: true, resumesAt: 160, shown: []lastLoss{lastFailure, lastSkip}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withJob(t, func(t *testing.T, _ *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
+				j.opts = c.opts
+				j.work = func(ctx context.Context, a attempt) error {
+					if a.planned == 60 && c.fails {
+						return errDown
+					}
+					return takes(5*time.Second)(ctx, a)
+				}
+				stop := j.start(eachMinute, nil, nodes[0])
+				advanceTo(70)
+				stop()
+				advanceTo(c.resumesAt)
+				stop = j.start(eachMinute, nil, nodes[0])
+				advanceTo(c.resumesAt + 2)
+				stop()
+
+				defer j.start(eachMinute, nil, nodes[1])()
+				advanceTo(260) // a later run has succeeded
+				defer j.start(eachMinute, nil, nodes[2])()
+				advanceTo(262)
+				for _, n := range nodes[1:] {
+					require.Zero(t, statsOf(n).Skips, "a sum over the processes must count a skip once")
+					for _, loss := range c.shown {
+						require.WithinRange(t, loss(statsOf(n)), second(60), second(c.resumesAt+1))
+					}
+					for _, loss := range c.not {
+						require.Zero(t, loss(statsOf(n)))
+					}
+				}
+				require.NoError(t, nodes[0].Admin().ForgetJob(t.Context(), "report"))
+				jobs, err := nodes[0].Jobs(t.Context(), "")
+				require.NoError(t, err)
+				require.Empty(t, jobs)
+			})
+		})
+	}
+}
+
+func TestLongestNameNeedsNoOptionalMarks(t *testing.T) {
+	withJob(t, func(t *testing.T, _ *simtest.Sim, _ *cronJob, nodes []*quorumlock.Node) {
+		name := strings.Repeat("a", cron.MaxName)
+		ctx, cancel := context.WithDeadline(t.Context(), second(200))
+		defer cancel()
+		var runs []time.Time
+		err := election.Cron(ctx, nodes[0], name, eachMinute, func(_ context.Context, planned time.Time, _ fencing.Token) error {
+			runs = append(runs, planned)
+			time.Sleep(time.Until(second(190)))
+			return nil
+		})
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Equal(t, []time.Time{second(60), second(180)}, runs)
 	})
 }

@@ -65,9 +65,16 @@ func (r *jobRunner) keepInMemory(mark string, tick int64, err error) {
 }
 
 // isRefused reports whether the cluster will not store a mark, although the job may run. Permissions that were written
-// for an earlier release may lack AttemptMark.
+// for an earlier release may lack the later marks, and a job's name may be too long for an optional mark.
 func isRefused(mark string, err error) bool {
-	return errors.Is(err, quorumlock.ErrTooManyJobs) || mark == cron.AttemptMark && errors.Is(err, quorumlock.ErrDenied)
+	isOptional := mark == cron.LossMark
+	switch {
+	case errors.Is(err, quorumlock.ErrDenied):
+		return isOptional || mark == cron.AttemptMark
+	case errors.Is(err, quorumlock.ErrInvalid):
+		return isOptional
+	}
+	return errors.Is(err, quorumlock.ErrTooManyJobs)
 }
 
 // withUnstored adds the marks that only this process knows to the cluster's registers.

@@ -22,7 +22,11 @@ func (r *jobRunner) reportFailure(a cron.Attempt, err error) {
 func (r *jobRunner) reportFinalFailure(record *cron.Record, plan *cron.Plan) {
 	run, at := r.planner.FailedForGood(record, plan)
 	if run != 0 {
-		r.updateStats(func(s *quorumlock.JobStats) { s.LastFailure = at })
+		r.updateStats(func(s *quorumlock.JobStats) { s.LastFailure = later(s.LastFailure, at) })
+	}
+	// AttemptMark hides the failure once it has a later run. By default, only a missed deadline writes that mark.
+	if willBeHidden := r.planner.AtLeastOnce || plan.TooLate.Run != 0; run != 0 && willBeHidden {
+		r.losses.add(record.Plausible(cron.Losses{FailedAt: at.UnixMilli()}))
 	}
 	// A process that starts later does not log the run again.
 	if isNews := run != 0 && run == r.pendingRun; isNews && r.planner.AtLeastOnce {
@@ -31,7 +35,15 @@ func (r *jobRunner) reportFinalFailure(record *cron.Record, plan *cron.Plan) {
 	r.pendingRun = cmp.Or(plan.Abandoned.Run, plan.Attempt.Run)
 }
 
+// reportMiss reports missed runs in this process, and leaves the skipped ones to shareLosses.
 func (r *jobRunner) reportMiss(m cron.Miss) {
+	r.reportMissLocally(m)
+	if m.Count > 0 {
+		r.losses.add(cron.Losses{SkippedAt: r.now()})
+	}
+}
+
+func (r *jobRunner) reportMissLocally(m cron.Miss) {
 	if m.Unknown.Count > 0 {
 		r.planner.Settle(m.Unknown.Last)
 		impl(r.node).ReportUnknown(r.log, r.name, m.Unknown, m.Cause)

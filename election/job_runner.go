@@ -29,10 +29,11 @@ type jobRunner struct {
 	planner cron.Planner
 	drain   time.Duration
 
-	began       time.Duration           // by the lease clock
-	lastFailure cron.Attempt            // the last attempt that this process has reported as failed
-	pendingRun  int64                   // the run that was due or in progress at the last read of the record
-	lastRepeat  int64                   // the last run that it has reported as a possible repeat
+	began       time.Duration // by the lease clock
+	lastFailure cron.Attempt  // the last attempt that this process has reported as failed
+	pendingRun  int64         // the run that was due or in progress at the last read of the record
+	lastRepeat  int64         // the last run that it has reported as a possible repeat
+	losses      jobLosses
 	unstored    map[string]unstoredMark // by suffix: the marks that the cluster has refused to store
 }
 
@@ -50,7 +51,9 @@ func (r *jobRunner) loop(ctx context.Context) error {
 		err := r.retry(ctx, func() error {
 			for {
 				next = schedule.Next(r.now()) // before the plan, so that no run falls between the two
-				if plan, err := r.plan(ctx); err != nil || plan == (cron.Plan{}) {
+				plan, err := r.plan(ctx)
+				isIdle := plan == (cron.Plan{}) && !r.losses.hasNews()
+				if err != nil || isIdle {
 					return err
 				}
 				if err := r.withLock(ctx); err != nil {
@@ -87,8 +90,10 @@ func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
 	}
 	record := cron.RecordOf(r.name, r.withUnstored(registers), now-min(n.ClockLead(), 0).Milliseconds())
 	record.MayBeRestored = mayBeRestored
+	r.showLosses(&record)
 	if missed, isBlocked := r.planner.Blocked(&record, now); isBlocked {
-		r.reportMiss(cron.Miss{Runs: missed, Cause: &quorumlock.TickError{Job: r.name, Planned: cron.Time(missed.Last), Now: cron.Time(now), Last: record.Latest()}})
+		// Every process finds these runs itself.
+		r.reportMissLocally(cron.Miss{Runs: missed, Cause: &quorumlock.TickError{Job: r.name, Planned: cron.Time(missed.Last), Now: cron.Time(now), Last: record.Latest()}})
 		return cron.Plan{}, r.planner.Schedule.Err()
 	}
 	r.reportMiss(r.planner.Unrecorded(&record))
@@ -160,6 +165,9 @@ func (r *jobRunner) prepare(ctx context.Context) (cron.Plan, error) {
 		return plan, err
 	}
 	if abandoned := plan.Abandoned; abandoned.Run != 0 {
+		if err := r.shareLosses(ctx); err != nil {
+			return plan, err
+		}
 		if err := r.endAbandoned(ctx, abandoned); err != nil {
 			return plan, err
 		}
@@ -167,7 +175,8 @@ func (r *jobRunner) prepare(ctx context.Context) (cron.Plan, error) {
 	}
 	r.reportMiss(plan.Unexpected)
 	r.reportMiss(plan.Missed)
-	if plan.Adopted != 0 {
+	err = r.shareLosses(ctx)
+	if err == nil && plan.Adopted != 0 {
 		err = r.record(ctx, cron.SucceededMark, plan.Adopted)
 	}
 	if err == nil && plan.Registration != (cron.Registration{}) {

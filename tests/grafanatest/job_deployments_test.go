@@ -2,6 +2,7 @@ package grafanatest
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -28,12 +29,18 @@ type jobMonitor struct {
 	*monitor
 	worker    atomic.Pointer[quorumlock.Node] // of the last attempt
 	successes atomic.Int32
+	before    func(second int) error // if not nil, it begins each attempt, and gets the planned time
 }
 
 func (m *jobMonitor) use(schedule election.Schedule, opts ...election.Option) {
 	m.job = func(ctx context.Context, node *quorumlock.Node) error {
-		return election.Cron(ctx, node, "report", schedule, func(ctx context.Context, _ time.Time, _ fencing.Token) error {
+		return election.Cron(ctx, node, "report", schedule, func(ctx context.Context, planned time.Time, _ fencing.Token) error {
 			m.worker.Store(node)
+			if m.before != nil {
+				if err := m.before(int(planned.Sub(planned.Truncate(time.Hour)).Seconds())); err != nil {
+					return err
+				}
+			}
 			select {
 			case <-time.After(5 * time.Second):
 				m.successes.Add(1)
@@ -63,9 +70,12 @@ func (m *jobMonitor) replaceAll(second int) {
 }
 
 // interrupt replaces the pod that has begun the run of second 60.
-func (m *jobMonitor) interrupt() {
+func (m *jobMonitor) interrupt() { m.replaceWorkerAt(62) }
+
+// replaceWorkerAt replaces the pod that has begun the last attempt before the given second.
+func (m *jobMonitor) replaceWorkerAt(second int) {
 	m.start(m.Schedule())
-	m.runUntil(62)
+	m.runUntil(second)
 	for _, n := range m.Running() {
 		if n.Node == m.worker.Load() {
 			m.shutdown(n)
@@ -81,6 +91,7 @@ func TestJobAlertsReportOnlyLostRuns(t *testing.T) {
 	for name, c := range map[string]struct {
 		schedule  election.Schedule
 		opts      []election.Option
+		before    func(second int) error
 		event     func(*jobMonitor)
 		successes int32
 		alerts    []string
@@ -112,10 +123,29 @@ func TestJobAlertsReportOnlyLostRuns(t *testing.T) {
 		"an interrupted run": {schedule: daily, event: (*jobMonitor).interrupt, alerts: []string{"JobFailed"}},
 		"a drained run":      {schedule: daily, event: (*jobMonitor).interrupt, successes: 1, opts: []election.Option{election.Drain(8 * time.Second)}},
 		"a retried run":      {schedule: daily, event: (*jobMonitor).interrupt, successes: 1, opts: []election.Option{election.AtLeastOnce(), election.StartingDeadline(time.Hour)}},
+		// In both cases, the pod that finds the loss stops before its next scrape.
+		"a skipped run": {schedule: election.Every(50 * time.Second), opts: []election.Option{election.Drain(8 * time.Second)}, successes: 3, alerts: []string{"JobSkipped"},
+			before: func(second int) error {
+				if second == 50 {
+					time.Sleep(98 * time.Second)
+				}
+				return nil
+			},
+			event: func(m *jobMonitor) { m.replaceWorkerAt(156) },
+		},
+		"a run that is given up": {schedule: frequent, opts: []election.Option{election.AtLeastOnce()}, successes: 2, alerts: []string{"JobFailed"},
+			before: func(second int) error {
+				if second == 80 {
+					return errors.New("the database is down")
+				}
+				return nil
+			},
+			event: func(m *jobMonitor) { m.replaceWorkerAt(163) },
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				m := &jobMonitor{monitor: newMonitor(t, testcluster.Discover(2))}
+				m := &jobMonitor{monitor: newMonitor(t, testcluster.Discover(2)), before: c.before}
 				m.use(c.schedule, c.opts...)
 				m.start(m.Nodes...)
 				m.awaitHealthy()

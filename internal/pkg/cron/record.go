@@ -20,13 +20,20 @@ const (
 	AttemptMark   = MarkPrefix + "attempt"   // an Attempt
 )
 
+// A job can run without its optional marks. Their suffixes end in ScheduleMark, so that the releases that do not know them
+// take them for the registrations of jobs without a run, and do not list them.
+const (
+	LossMark = MarkPrefix + "lost" + ScheduleMark // Losses
+)
+
 // LockSuffix turns a job's name into that of its lock, so that the job can lock its own name.
 const LockSuffix = "#singleton"
 
-// marks begins with the registration. Left over alone, it would make all runs since then look missed.
-var marks = [...]string{ScheduleMark, AttemptMark, FailedMark, SucceededMark}
+// marks begins with the optional marks, which CutMark must try before ScheduleMark. The registration is next: left over
+// alone, it would make all runs since then look missed.
+var marks = [...]string{LossMark, ScheduleMark, AttemptMark, FailedMark, SucceededMark}
 
-// MaxName is the length of the longest job name that leaves room for the suffixes.
+// MaxName is the length of the longest job name that leaves room for the suffixes, except those of the optional marks.
 const MaxName = wire.MaxName - len(SucceededMark)
 
 // MarksOf returns the names of a job's marks in a list of registers, in the order in which to delete them.
@@ -82,6 +89,7 @@ func FoldMarks(registers []locktype.JobInfo, prefix string) []locktype.JobInfo {
 type Record struct {
 	Claimed, Succeeded, Failed locktype.JobInfo
 	Attempt                    Attempt
+	Losses                     Losses
 	Registration               Registration
 	IsRestored                 bool // the Registration is from another cluster, which may have had later claims
 	// MayBeRestored means that the replica may be too old to set JobInfo.Restored.
@@ -99,6 +107,8 @@ func RecordOf(job string, registers []locktype.JobInfo, agreed int64) Record {
 		case name != job:
 		case mark == ScheduleMark:
 			r.Registration, r.IsRestored = parseRegistration(register.Tick), register.Restored
+		case mark == LossMark:
+			r.Losses = parseLosses(register.Tick)
 		case mark == SucceededMark:
 			r.Succeeded = register
 		case mark == FailedMark:
