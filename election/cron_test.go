@@ -469,3 +469,27 @@ func TestCronRejectsBadArguments(t *testing.T) {
 		}
 	})
 }
+
+// The sample in a registration does not show a time that is added 50 ms after another.
+func TestAddedTimeFirstRunsInTheNextPeriod(t *testing.T) {
+	twice := scheduleFunc(func(t time.Time) time.Time {
+		const gap = 50 * time.Millisecond
+		return slices.MinFunc([]time.Time{eachMinute.Next(t), eachMinute.Next(t.Add(-gap)).Add(gap)}, time.Time.Compare)
+	})
+	for _, opt := range []election.Option{nil, election.AtLeastOnce()} {
+		withJob(t, func(t *testing.T, _ *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
+			stopOld := j.start(eachMinute, nil, nodes[0])
+			advanceTo(80)
+			defer j.start(twice, opt, nodes[1])()
+			advanceTo(90)
+			defer j.start(twice, opt, nodes[2])()
+			advanceTo(100)
+			stopOld()
+			require.Equal(t, []int{60}, j.planned())
+			require.Zero(t, totals(nodes...))
+			advanceTo(125)
+			require.Contains(t, j.planned(), 120)
+			require.Equal(t, 1, strings.Count(j.logged(), "job's schedule has changed"))
+		})
+	}
+}

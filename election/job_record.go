@@ -52,7 +52,11 @@ func (r *jobRunner) keepInMemory(mark string, tick int64, err error) {
 	if isKnown && known.Tick >= tick { // the backoff counts from the first write
 		return
 	}
-	if !isKnown {
+	switch {
+	case isKnown:
+	case mark == cron.UpcomingMark:
+		r.log.Info("the cluster cannot record this job's next planned times, so a time that a deploy adds may run at once", "err", err)
+	default:
 		r.log.Error("the cluster cannot record how this job's runs end, so other processes take them for failed", "err", err)
 	}
 	if r.unstored == nil {
@@ -67,7 +71,7 @@ func (r *jobRunner) keepInMemory(mark string, tick int64, err error) {
 // isRefused reports whether the cluster will not store a mark, although the job may run. Permissions that were written
 // for an earlier release may lack the later marks, and a job's name may be too long for an optional mark.
 func isRefused(mark string, err error) bool {
-	isOptional := mark == cron.LossMark
+	isOptional := mark == cron.LossMark || mark == cron.UpcomingMark
 	switch {
 	case errors.Is(err, quorumlock.ErrDenied):
 		return isOptional || mark == cron.AttemptMark

@@ -182,6 +182,9 @@ func (r *jobRunner) prepare(ctx context.Context) (cron.Plan, error) {
 	if err == nil && plan.Registration != (cron.Registration{}) {
 		err = r.register(ctx, &plan)
 	}
+	if err == nil && plan.Upcoming != (cron.Registration{}) {
+		err = r.record(ctx, cron.UpcomingMark, plan.Upcoming.Tick())
+	}
 	if err == nil && plan.TooLate.Run != 0 {
 		err = r.record(ctx, cron.AttemptMark, plan.TooLate.Tick())
 	}

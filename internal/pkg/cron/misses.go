@@ -24,7 +24,7 @@ var (
 
 // Unrecorded returns the runs that only this process can miss: a younger one has registered the job, and claimed a later run.
 func (p *Planner) Unrecorded(r *Record) Miss {
-	if !p.matches(r.Registration) || r.isRegisteredAhead() {
+	if !p.hasOwnSchedule(r) || r.isRegisteredAhead() {
 		return Miss{}
 	}
 	return p.miss(max(p.Start, p.settled), min(r.Registration.Since, r.last()-1), cmp.Or(p.watchedSince, never), errUncertain)

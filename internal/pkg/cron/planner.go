@@ -19,6 +19,7 @@ type Plan struct {
 	Unexpected   Miss         // report this, and call Planner.Settle: the record does not say whether anybody planned it
 	Missed       Miss         // likewise
 	Registration Registration // store this, unless it is zero
+	Upcoming     Registration // likewise
 	TooLate      Attempt      // store this, unless it is zero, so that no other process reports the run again
 	NotBefore    int64        // wait until this time, and plan again
 	Backoff      time.Duration
@@ -40,6 +41,7 @@ type Planner struct {
 	settled      int64        // the runs up to this one have succeeded or been reported
 	succeeded    int64        // the last run that is known to have succeeded
 	matching     Registration // the last one that was seen to be of this schedule
+	upcoming     upcoming     // the last result of Schedule.upcomingAfter, which is costly
 	watchedSince int64        // when this process first saw the job registered in a cluster that could run it
 	recovered    int64        // the last run that was seen to succeed after a failure
 	lastDeath    Attempt
@@ -76,7 +78,7 @@ func (p *Planner) Plan(r *Record, now, claimsFrom int64) (plan Plan, due int64) 
 	plan.Adopted, plan.Abandoned = p.unfinished(r)
 	succeeded := max(p.succeeded, plan.Adopted)
 
-	matches := p.matches(r.Registration)
+	matches := p.hasOwnSchedule(r)
 	// In a rollout, the processes with the earlier schedule must not register it again.
 	plan.IsChanged = r.isRegistered() && !matches && p.matching == Registration{}
 	if plan.IsChanged {
@@ -104,6 +106,9 @@ func (p *Planner) Plan(r *Record, now, claimsFrom int64) (plan Plan, due int64) 
 	}
 	if mustRegister {
 		plan.Registration = Registration{from, p.Schedule.fingerprint(from)}
+	}
+	if mustRegister || matches {
+		p.planUpcoming(&plan, r)
 	}
 
 	due = p.Schedule.Next(max(succeeded, min(since, now)))

@@ -37,7 +37,7 @@ func TestPlanOfASurvivor(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := Planner{Schedule: s, AtLeastOnce: c.atLeastOnce, Start: at(.5)}
 			plan, _ := p.Plan(&Record{Claimed: tick(1), Succeeded: tick(1), Registration: registered(.5), limit: at(6)}, at(1.1), 0)
-			require.Zero(t, plan)
+			require.Equal(t, Plan{Upcoming: s.upcomingAfter(at(1)).Registration}, plan)
 
 			c.record.limit = c.now + 5*minute
 			unrecorded := p.Unrecorded(&c.record)

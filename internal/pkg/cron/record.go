@@ -23,7 +23,8 @@ const (
 // A job can run without its optional marks. Their suffixes end in ScheduleMark, so that the releases that do not know them
 // take them for the registrations of jobs without a run, and do not list them.
 const (
-	LossMark = MarkPrefix + "lost" + ScheduleMark // Losses
+	LossMark     = MarkPrefix + "lost" + ScheduleMark     // Losses
+	UpcomingMark = MarkPrefix + "upcoming" + ScheduleMark // a Registration for all of the next planned times
 )
 
 // LockSuffix turns a job's name into that of its lock, so that the job can lock its own name.
@@ -31,7 +32,7 @@ const LockSuffix = "#singleton"
 
 // marks begins with the optional marks, which CutMark must try before ScheduleMark. The registration is next: left over
 // alone, it would make all runs since then look missed.
-var marks = [...]string{LossMark, ScheduleMark, AttemptMark, FailedMark, SucceededMark}
+var marks = [...]string{LossMark, UpcomingMark, ScheduleMark, AttemptMark, FailedMark, SucceededMark}
 
 // MaxName is the length of the longest job name that leaves room for the suffixes, except those of the optional marks.
 const MaxName = wire.MaxName - len(SucceededMark)
@@ -90,7 +91,7 @@ type Record struct {
 	Claimed, Succeeded, Failed locktype.JobInfo
 	Attempt                    Attempt
 	Losses                     Losses
-	Registration               Registration
+	Registration, Upcoming     Registration
 	IsRestored                 bool // the Registration is from another cluster, which may have had later claims
 	// MayBeRestored means that the replica may be too old to set JobInfo.Restored.
 	MayBeRestored bool
@@ -107,6 +108,8 @@ func RecordOf(job string, registers []locktype.JobInfo, agreed int64) Record {
 		case name != job:
 		case mark == ScheduleMark:
 			r.Registration, r.IsRestored = parseRegistration(register.Tick), register.Restored
+		case mark == UpcomingMark:
+			r.Upcoming = parseRegistration(register.Tick)
 		case mark == LossMark:
 			r.Losses = parseLosses(register.Tick)
 		case mark == SucceededMark:

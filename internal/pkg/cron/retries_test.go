@@ -84,7 +84,7 @@ func TestNewRunsResumeAfterTheBackoffOfDeaths(t *testing.T) {
 	}, at(11))
 	p := Planner{Schedule: s, AtLeastOnce: true, Start: at(1)}
 	plan, _ := p.Plan(&record, at(10), 0)
-	require.Equal(t, Plan{NotBefore: at(10.5)}, plan)
+	require.Equal(t, Plan{Upcoming: s.upcomingAfter(at(0)).Registration, NotBefore: at(10.5)}, plan)
 	plan, _ = p.Plan(&record, at(10.5), 0)
 	require.Equal(t, Attempt{Run: at(10), Number: 1, Deaths: 3}, plan.Attempt)
 	require.EqualValues(t, 9, plan.Missed.Count)
