@@ -96,8 +96,8 @@ func (n *Node) Clients(ctx context.Context) ([]ClientInfo, error) {
 	return n.impl().Role().Clients(ctx)
 }
 
-// Jobs returns the scheduled jobs (see [Node.ClaimTick]) whose names begin with prefix, sorted by name. It is
-// linearizable, and returns the errors of [Node.Describe].
+// Jobs returns the scheduled jobs (see [Node.ClaimTick]) whose names begin with prefix, sorted by name. That includes
+// the jobs of election.Cron that have had no run yet. It is linearizable, and returns the errors of [Node.Describe].
 func (n *Node) Jobs(ctx context.Context, prefix string) ([]JobInfo, error) {
 	registers, err := n.impl().Reader().Jobs(ctx, prefix)
 	return cron.FoldMarks(registers, prefix), err

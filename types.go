@@ -66,6 +66,9 @@ type SlotInfo = locktype.SlotInfo
 //   - Failed: a run of election.Cron has failed or lost its process, and has not succeeded since.
 //   - Restored: the tick comes from a backup or an earlier cluster.
 //
+// LastSuccess is when the last successful run of election.Cron ended. A job of election.Cron that has had no run yet has
+// only its Name, so its Replica is 0.
+//
 // [locktype.JobInfo] has the declaration.
 type JobInfo = locktype.JobInfo
 
@@ -243,8 +246,9 @@ type NameCount = locktype.NameCount
 // stays in the past while the job is overdue. LastDuration is the length of the last attempt in this process. Failures
 // and Skips count the failed attempts and missed runs that this process has seen.
 //
-// LastFailure is when a run last failed with no retry left, in any process. LastSkip is when Skips last grew. LastUnknown
-// is the planned time of the last run without a record, which may have happened. [locktype.JobStats] has the declaration.
+// LastFailure is when a run last failed with no retry left, in any process. LastSkip is when Skips last grew in any
+// process, as far as this one knows. LastUnknown is the planned time of the last run without a record, which may have
+// happened. [locktype.JobStats] has the declaration.
 type JobStats = locktype.JobStats
 
 // ElectionStats describe this process's part in an election.

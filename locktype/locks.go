@@ -94,7 +94,8 @@ type SlotInfo struct {
 	Err   error     // why the owner did not report, or nil
 }
 
-// A JobInfo describes the last claimed tick (scheduled run) of a job.
+// A JobInfo describes the last claimed tick (scheduled run) of a job. A job of election.Cron that has had no run yet has
+// only its Name, so its Replica is 0.
 type JobInfo struct {
 	Name      string
 	Tick      int64     // number of the run; with Node.ClaimTime, its Unix time in milliseconds
@@ -110,6 +111,9 @@ type JobInfo struct {
 	// Restored means that the tick is from a backup or an earlier cluster. Replica is then the one that restored it, and
 	// Skipped is unknown.
 	Restored bool
+
+	// LastSuccess is when the last successful run of election.Cron ended, or zero if none is on record.
+	LastSuccess time.Time `json:",omitzero"`
 }
 
 // Ahead returns how far the tick is after now, if the tick looks like a Unix time between the years 2001 and 2286 in

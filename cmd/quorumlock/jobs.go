@@ -15,6 +15,9 @@ func (t *tool) jobs() func(context.Context, []string) error {
 	show := listCommand(t, "jobs.json" /* URL path */, "prefix" /* query parameter */, "NAME\tLAST TICK\tCLAIMED BY\tAGE\tSTUCK FOR\tNOTE",
 		func(p api.Jobs) ([]api.Job, string) { return p.Jobs, p.Next },
 		func(j api.Job) string {
+			if hasNoRun := j.Replica == 0; hasNoRun { // the claimant has two words, as in formatClaimant
+				return formatCells(shellQuote(j.Name), "", "no process", "", "", "new")
+			}
 			timeUntilUnblocked := "" // the column STUCK FOR: how much longer the job will stay blocked
 			// Ahead is how far in the future the claimed tick is. A wrong clock causes that, and blocks all runs until then.
 			if j.Ahead > 0 {

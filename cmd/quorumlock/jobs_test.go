@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"strings"
 	"testing"
@@ -9,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/locktest"
 )
@@ -61,4 +64,23 @@ func TestJobsShowTimeHostAndNote(t *testing.T) {
 		_, row, _ := strings.Cut(out, "nightly")
 		require.Equal(t, strings.Fields(want), strings.Fields(row))
 	}
+}
+
+func TestAJobThatNeverRanIsForgotten(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		n := testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1)
+		s := serve(t, n)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		err := election.Cron(ctx, n, "trial", election.Every(time.Hour), func(context.Context, time.Time, fencing.Token) error { return nil })
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+
+		code, out, errs := tried(t, "jobs", "-url", s.URL)
+		require.Zero(t, code, errs)
+		require.Regexp(t, `\ntrial +- +no process +- +- +new\n`, out)
+		code, _, errs = tried(t, "jobs", "forget", "-url", s.URL, "-by", "anna", "-reason", "left", "trial")
+		require.Zero(t, code, errs)
+		_, out, _ = tried(t, "jobs", "-url", s.URL)
+		require.NotContains(t, out, "trial")
+	})
 }

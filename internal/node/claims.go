@@ -180,7 +180,7 @@ func (n *Node) JobClock() int64 {
 type unknownJobError string
 
 func (job unknownJobError) Error() string {
-	return fmt.Sprintf("quorumlock: no job named %q is recorded. A job is recorded when its first run is claimed", string(job))
+	return fmt.Sprintf("quorumlock: no job named %q is recorded. A job is recorded when its first run is claimed, or when election.Cron is first called for it", string(job))
 }
 
 func (unknownJobError) Unwrap() error { return errs.ErrNotHeld }

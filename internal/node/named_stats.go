@@ -2,6 +2,7 @@ package node
 
 import (
 	"sync"
+	"time"
 
 	"github.com/quorumlock/quorumlock/locktype"
 )
@@ -21,6 +22,9 @@ type statsEntry[T any] struct {
 
 // JobStats returns the source of Stats.Jobs.
 func (n *Node) JobStats() *NamedStats[locktype.JobStats] { return n.jobs }
+
+// NextRuns returns the next planned time of each job for which this process calls election.Cron. The cluster stores no schedules.
+func (n *Node) NextRuns() *NamedStats[time.Time] { return n.nextRuns }
 
 // ElectionStats returns the source of Stats.Elections.
 func (n *Node) ElectionStats() *NamedStats[locktype.ElectionStats] { return n.elections }
@@ -56,6 +60,16 @@ func (s *NamedStats[T]) IsShared(name string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.entries[name] != nil && s.entries[name].users > 1
+}
+
+// Get returns the statistics of a name, or the zero value.
+func (s *NamedStats[T]) Get(name string) (stats T) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if e := s.entries[name]; e != nil {
+		stats = e.stats
+	}
+	return stats
 }
 
 // maxUnretained bounds the names that nothing releases.

@@ -36,6 +36,7 @@ type Node struct {
 	forwarder *forward.ServiceForwarder // set for an instance
 
 	jobs      *NamedStats[locktype.JobStats]
+	nextRuns  *NamedStats[time.Time]
 	elections *NamedStats[locktype.ElectionStats]
 	spreads   *NamedStats[locktype.SpreadStats]
 }
@@ -64,6 +65,7 @@ func newNode(m *session.Manager, fastTier *fast.Tier, reader protocol.Reader, tr
 		warnings:  new(addedWarnings),
 		failures:  new(electionFailures),
 		jobs:      new(NamedStats[locktype.JobStats]),
+		nextRuns:  new(NamedStats[time.Time]),
 		elections: new(NamedStats[locktype.ElectionStats]),
 		spreads:   new(NamedStats[locktype.SpreadStats]),
 	}

@@ -82,7 +82,7 @@ func TestPlanOfANewProcess(t *testing.T) {
 // The ForgetJob of a release leaves the marks, which can block the job.
 func TestMarkWithoutAClaimIsListed(t *testing.T) {
 	registers := []locktype.JobInfo{{Name: "a!"}, {Name: "a" + FailedMark, Tick: 7}, {Name: "b" + ScheduleMark, Tick: -1}}
-	require.Equal(t, []locktype.JobInfo{{Name: "a", Tick: 7, Failed: true}, {Name: "a!"}}, FoldMarks(registers, ""))
+	require.Equal(t, []locktype.JobInfo{{Name: "a", Tick: 7, Failed: true}, {Name: "a!"}, {Name: "b"}}, FoldMarks(registers, ""))
 }
 
 func TestScheduleIsRegisteredAgainAfterAWithdrawnCanary(t *testing.T) {

@@ -74,12 +74,9 @@ func FoldMarks(registers []locktype.JobInfo, prefix string) []locktype.JobInfo {
 		return isMarked
 	})
 	for name, own := range marked {
-		r := RecordOf(name, own, 0)
-		if j := r.Latest(); j.Name != "" && strings.HasPrefix(name, prefix) {
-			isUndone := r.Succeeded.Tick < j.Tick
-			j.Name, j.Failed, j.Skipped = name, isUndone && r.Failed.Tick == j.Tick, isUndone && j.Skipped
-			j.Running = isUndone && !j.Failed && !j.Skipped && !j.Restored
-			jobs = append(jobs, j)
+		if strings.HasPrefix(name, prefix) {
+			r := RecordOf(name, own, 0)
+			jobs = append(jobs, r.describe(name))
 		}
 	}
 	slices.SortFunc(jobs, func(a, b locktype.JobInfo) int { return cmp.Compare(a.Name, b.Name) })
@@ -132,6 +129,21 @@ func RecordOf(job string, registers []locktype.JobInfo, agreed int64) Record {
 // It is also a mark if the run was skipped because of its deadline.
 func (r *Record) Latest() locktype.JobInfo {
 	return slices.MaxFunc([]locktype.JobInfo{r.Claimed, r.Succeeded, r.Failed, r.attempted}, func(a, b locktype.JobInfo) int { return cmp.Compare(a.Tick, b.Tick) })
+}
+
+// describe returns a job's entry in a list. A job without a run has one too, since its marks take room in the table.
+func (r *Record) describe(name string) locktype.JobInfo {
+	j := r.Latest()
+	if hasRun := j.Name != ""; !hasRun {
+		return locktype.JobInfo{Name: name}
+	}
+	isUndone := r.Succeeded.Tick < j.Tick
+	j.Name = name
+	j.Failed = isUndone && r.Failed.Tick == j.Tick
+	j.Skipped = isUndone && j.Skipped
+	j.Running = isUndone && !j.Failed && !j.Skipped && !j.Restored
+	j.LastSuccess = r.Succeeded.ClaimedAt
+	return j
 }
 
 func (r *Record) last() int64 { return r.Latest().Tick }
