@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -32,7 +33,29 @@ func (h *handler) loadJobs(ctx context.Context, r *http.Request) (any, error) {
 	}
 	h.describeReplicaClaimants(ctx, v.Jobs.Jobs)
 	h.describeClientClaimants(ctx, v.Jobs.Jobs)
+	nextRuns := (*node.Node)(h.node).NextRuns()
+	for i, job := range v.Jobs.Jobs {
+		v.Rows = append(v.Rows, jobRow{Job: job, LastSuccess: infos[i].LastSuccess, NextRun: nextRuns.Get(job.Name)})
+	}
 	return v, nil
+}
+
+// A jobRow is a job as the page shows it.
+type jobRow struct {
+	api.Job
+	LastSuccess time.Time
+	NextRun     time.Time // zero unless this process calls election.Cron for the job
+}
+
+// HasRun reports whether a run of the job has been claimed.
+func (j jobRow) HasRun() bool { return hasRun(j.Job) }
+
+// IsDue reports whether the next run waits, for example for the end of an earlier one.
+func (j jobRow) IsDue() bool { return j.NextRun.Before(time.Now()) }
+
+// Forgettable returns the jobs for which the page offers ForgetJob. Forgetting any other job could repeat its last run.
+func (p jobsPage) Forgettable() []jobRow {
+	return slices.DeleteFunc(slices.Clone(p.Rows), func(j jobRow) bool { return j.HasRun() && j.Ahead == 0 })
 }
 
 func toAPIJob(i quorumlock.JobInfo, now time.Time) api.Job {
@@ -52,7 +75,8 @@ func toAPIJob(i quorumlock.JobInfo, now time.Time) api.Job {
 	return job
 }
 
-func claimedByReplica(j api.Job) bool { return !j.Restored && !j.Client }
+func hasRun(j api.Job) bool           { return j.Replica != 0 }
+func claimedByReplica(j api.Job) bool { return hasRun(j) && !j.Restored && !j.Client }
 func claimedByClient(j api.Job) bool  { return !j.Restored && j.Client }
 
 // describeReplicaClaimants sets Address or Departed. A replica's sessions could name a wrong host, since it may have only

@@ -2,11 +2,14 @@ package dashboard
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +18,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -160,5 +165,44 @@ func TestRestoredJobHasNoHost(t *testing.T) {
 		j, page := shownJob(t, New(restored.Nodes[0].Node, Options{}), "nightly")
 		require.Empty(t, j.Address)
 		require.Contains(t, page, "an earlier cluster")
+	})
+}
+
+func TestJobsShowTheLastSuccessAndTheNextRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		midnight := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+		time.Sleep(time.Until(midnight))
+		c := locktest.New(t, locktest.Config{Replicas: 2, Seed: testenv.Seed(t)})
+		ctx, cancel := context.WithCancel(t.Context())
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		defer cancel()
+		for name, interval := range map[string]time.Duration{"report": 10 * time.Second, "trial": time.Hour} {
+			calls.Go(func() {
+				_ = election.Cron(ctx, c.Node(1), name, election.Every(interval), func(_ context.Context, planned time.Time, _ fencing.Token) error {
+					if planned.Second() == 20 {
+						return errors.New("the database is down")
+					}
+					return nil
+				})
+			})
+		}
+		time.Sleep(time.Until(midnight.Add(25 * time.Second)))
+
+		h := New(c.Node(1), Options{Authorize: allowAll})
+		_, page := shownJob(t, h, "report")
+		require.Regexp(t, `"Last success"[^>]*><time datetime="2026-01-01T00:00:1[01]Z"`, page)
+		require.Regexp(t, `"Next run"[^>]*><time datetime="2026-01-01T00:00:30Z"`, page)
+		require.NotContains(t, page, "Actions")
+
+		_, page = shownJob(t, New(c.Node(2), Options{}), "report")
+		require.Regexp(t, `"Last success"[^>]*><time datetime="2026-01-01T00:00:1[01]Z"`, page)
+		require.Contains(t, page, "unknown here")
+
+		job, page := shownJob(t, h, "trial")
+		require.Equal(t, api.Job{Name: "trial", Tick: "0"}, job)
+		require.Contains(t, page, "no run yet")
+		require.Regexp(t, `"Next run"[^>]*><time datetime="2026-01-01T01:00:00Z"`, page)
+		require.Contains(t, page, `action="forget-job?name=trial"`)
 	})
 }

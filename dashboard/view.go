@@ -45,7 +45,8 @@ type sessionPage struct {
 
 type jobsPage struct {
 	api.Jobs
-	SuccessMessage string `json:"-"`
+	Rows           []jobRow `json:"-"`
+	SuccessMessage string   `json:"-"`
 }
 
 // countLocks returns the number of locks in use in all Raft groups and the given slots.

@@ -74,6 +74,7 @@ func Cron(ctx context.Context, node *quorumlock.Node, name string, schedule Sche
 	defer logqueue.Flush(log, logFlushTimeout)
 	stats := impl(node).JobStats()
 	defer stats.Retain(name)()
+	defer impl(node).NextRuns().Retain(name)()
 	if stats.IsShared(name) {
 		log.Warn("this node already has a job of this name, and each run goes to only one of them")
 	}

@@ -74,6 +74,11 @@ func (r *jobRunner) keepFinalStats() {
 	}
 }
 
+// showNextRun tells the dashboard the next planned time. JobStats.Due would not do, since it stays at a run that has failed.
+func (r *jobRunner) showNextRun(planned int64) {
+	impl(r.node).NextRuns().Update(r.name, func(next *time.Time) { *next = cron.Time(planned) })
+}
+
 func (r *jobRunner) updateStats(update func(*quorumlock.JobStats)) {
 	impl(r.node).JobStats().Update(r.name, update)
 }

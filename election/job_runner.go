@@ -51,6 +51,7 @@ func (r *jobRunner) loop(ctx context.Context) error {
 		err := r.retry(ctx, func() error {
 			for {
 				next = schedule.Next(r.now()) // before the plan, so that no run falls between the two
+				r.showNextRun(next)
 				plan, err := r.plan(ctx)
 				isIdle := plan == (cron.Plan{}) && !r.losses.hasNews()
 				if err != nil || isIdle {
