@@ -41,6 +41,25 @@ func (k *checker) cronLimitsHold() {
 	}
 }
 
+// cronShutdownsAreNoDeaths: nobody takes an attempt for a death if a successful Shutdown has ended its hold.
+func (k *checker) cronShutdownsAreNoDeaths() {
+	for _, j := range k.CronJobs {
+		for _, own := range j.Reports {
+			life := k.lives[own.Life]
+			if !j.AtLeastOnce || own.Attempt == 0 || !own.IsShutdown || !life.Clean {
+				continue
+			}
+			for _, other := range j.Reports {
+				isSameAttempt := other.Last == own.Last && other.Attempt == own.Attempt
+				isSameCluster := !k.foundedBetween(own.Last, max(own.At, other.At)) && !k.maybeSplitAt(other.At)
+				if other.IsDeath && isSameAttempt && isSameCluster {
+					k.report("%s: %s has shut down, but %+v", j.Name, own.Life, other)
+				}
+			}
+		}
+	}
+}
+
 // cronUnknownRunsAreUnknown: a process that has run a job reports each later miss as a skip, which raises an alert.
 func (k *checker) cronUnknownRunsAreUnknown() {
 	for _, j := range k.CronJobs {

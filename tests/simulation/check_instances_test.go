@@ -14,6 +14,7 @@ var instanceChecks = []namedCheck{
 	{"cron runs are made up", (*checker).cronRunsAreMadeUp},
 	{"cron misses are reported", (*checker).cronMissesAreReported},
 	{"cron limits hold", (*checker).cronLimitsHold},
+	{"cron shutdowns are no deaths", (*checker).cronShutdownsAreNoDeaths},
 	{"cron skips are not called unknown", (*checker).cronUnknownRunsAreUnknown},
 	{"keys are balanced", (*checker).keysAreBalanced},
 	{"promises to survivors", (*checker).promisesToSurvivors},

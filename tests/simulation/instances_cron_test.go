@@ -19,6 +19,7 @@ type CronJob struct {
 	AtLeastOnce  bool
 	MaxAttempts  int // 0 unless the job has the options MaxAttempts, StartingDeadline and Drain
 	Deadline     time.Duration
+	IsNotAwaited bool   // a process calls Shutdown while its call of election.Cron goes on
 	DelayedUntil moment // the end of the longest backoff after deaths that a process has logged
 	Planned      []moment
 	Final        moment // the last run that was due when the events had ended
@@ -40,6 +41,9 @@ type CronReport struct {
 	Began           moment // of the call of election.Cron
 	Life            string
 	At, First, Last moment
+	Attempt         int64 // the number of a failed attempt
+	IsDeath         bool  // another process has found the attempt without an outcome
+	IsShutdown      bool  // the attempt's own process has ended its hold with Shutdown or Close
 	IsSkip          bool
 	IsUnknown       bool          // a skip that raises no alert
 	Lead            time.Duration // by which its clock is ahead, if it is the only voter and knows no better time
@@ -78,6 +82,9 @@ func (w *fleet) planCronJobs() {
 	}
 	limited := &CronJob{Name: "limited", AtLeastOnce: true, MaxAttempts: 2, Deadline: max(w.TTL, time.Second), Planned: w.history.CronJobs[0].Planned}
 	w.history.CronJobs = append(w.history.CronJobs, limited)
+	for _, j := range w.history.CronJobs {
+		j.IsNotAwaited = j.AtLeastOnce && d.chance(.5)
+	}
 }
 
 // awaitCronJobs leaves time for the longest backoff, after a dead holder's session has expired.
@@ -99,7 +106,12 @@ func (w *fleet) awaitCronJobs() {
 
 func (w *fleet) startCronJobs(l *life) {
 	for _, j := range w.history.CronJobs {
-		l.jobs.Go((&cronCaller{w.newWorker(l, newDice(w.Seed, l.Name+j.Name)), j, w.now()}).call)
+		c := &cronCaller{w.newWorker(l, newDice(w.Seed, l.Name+j.Name)), j, w.now()}
+		if j.IsNotAwaited {
+			w.background.Go(func() { c.call(w.ctx) })
+		} else {
+			l.jobs.Go(func() { c.call(l.ctx) })
+		}
 	}
 }
 
@@ -110,7 +122,7 @@ type cronCaller struct {
 	began moment
 }
 
-func (c *cronCaller) call() {
+func (c *cronCaller) call(ctx context.Context) {
 	opts := []election.Option{election.Logger(slog.New(c))}
 	if c.job.AtLeastOnce {
 		opts = append(opts, election.AtLeastOnce())
@@ -118,7 +130,7 @@ func (c *cronCaller) call() {
 	if c.job.MaxAttempts > 0 {
 		opts = append(opts, election.MaxAttempts(c.job.MaxAttempts), election.StartingDeadline(c.job.Deadline), election.Drain(c.Election/2))
 	}
-	err := election.Cron(c.life.ctx, c.life.node, c.job.Name, c, c.attempt, opts...)
+	err := election.Cron(ctx, c.life.node, c.job.Name, c, c.attempt, opts...)
 	if err != nil && c.life.ctx.Err() == nil && read(c.world, &c.life.Ended) == 0 {
 		c.surprise("%s: election.Cron has returned %v", c.life.Name, err)
 	}
@@ -175,6 +187,13 @@ func (c *cronCaller) Handle(_ context.Context, record slog.Record) error {
 	for attr := range record.Attrs {
 		if attr.Key == "until" {
 			c.note(func() { c.job.DelayedUntil = max(c.job.DelayedUntil, attr.Value.Time().Sub(c.start)) })
+		}
+		if attr.Key == "attempt" {
+			r.Attempt = attr.Value.Int64()
+		}
+		if attr.Key == "err" {
+			r.IsDeath = strings.Contains(attr.Value.String(), "its process died")
+			r.IsShutdown = strings.HasSuffix(attr.Value.String(), ": closed")
 		}
 		if attr.Key == "planned" || attr.Key == "first" {
 			r.First = attr.Value.Time().Sub(c.start)
