@@ -88,7 +88,8 @@ type JobStats struct {
 	// LastFailure is when the last run failed for good, in any process. With election.AtLeastOnce, a run fails for good
 	// only when no retry is left. It is zero if this process knows of no such run.
 	LastFailure time.Time `json:",omitzero"`
-	// LastSkip is when this process last added to Skips, or zero. With election.Cron, it is when any process last did.
+	// LastSkip is when this process last added to Skips, or zero. It also covers the skips of other processes: all of
+	// election.Cron, and those that Node.ClaimTime finds in the job's record.
 	LastSkip time.Time `json:",omitzero"`
 	// LastUnknown is the planned time of the last run that this process found without a record, or zero. Such a run may
 	// have happened, or the job may not have existed then. It is not made up, and does not count in Skips.

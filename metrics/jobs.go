@@ -15,7 +15,7 @@ var (
 	jobFailures     = &namedFamily{"job_failures_total", prometheus.CounterValue, "Attempts to run a job that failed in this process, and runs that it found abandoned by another."}
 	jobSkips        = &namedFamily{"job_skips_total", prometheus.CounterValue, "Planned runs that this process found missed, and that will not be made up."}
 	jobLastFailure  = &namedFamily{"job_last_failure_timestamp_seconds", prometheus.GaugeValue, "When a run of a job last failed with no retry left, in any process; 0 if this process knows of no such run."}
-	jobLastSkip     = &namedFamily{"job_last_skip_timestamp_seconds", prometheus.GaugeValue, "When a missed run was last found, by any process for election.Cron and otherwise by this one; 0 if never."}
+	jobLastSkip     = &namedFamily{"job_last_skip_timestamp_seconds", prometheus.GaugeValue, "When a missed run was last found in any process, as far as this one knows; 0 if never."}
 	jobLastUnknown  = &namedFamily{"job_last_unknown_timestamp_seconds", prometheus.GaugeValue, "Planned time of the last run that this process found without a record, and that may have happened; 0 if none."}
 
 	electionLeading  = &namedFamily{"election_leading", prometheus.GaugeValue, "1 if this process leads an election of election.Run."}

@@ -43,6 +43,9 @@ func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bo
 		n.ReportUnknown(n.JobLogger(job), job, cron.RunsAt(planned), ErrSkipped)
 	case err == nil && last.Skipped:
 		err = skipError(job, planned)
+		if n.KnowsEarlierCluster(knownCluster, record) {
+			n.showSkip(job, last.ClaimedAt)
+		}
 	case err == nil && !won && time.UnixMilli(last.Tick).Sub(now) > limits.MaxTickAhead:
 		err = &locktype.TickError{Job: job, Planned: planned, Now: now, Last: last}
 	}

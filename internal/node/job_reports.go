@@ -2,6 +2,7 @@ package node
 
 import (
 	"log/slog"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/cron"
@@ -30,6 +31,15 @@ func (n *Node) ReportSkipped(log *slog.Logger, job string, runs cron.Runs, cause
 	n.jobs.Update(job, func(s *locktype.JobStats) {
 		s.Skips += runs.Count
 		s.LastSkip = now
+	})
+}
+
+// showSkip shows a run that another process has counted as skipped, since that process may stop before it is scraped.
+func (n *Node) showSkip(job string, at time.Time) {
+	n.jobs.Update(job, func(s *locktype.JobStats) {
+		if at.After(s.LastSkip) {
+			s.LastSkip = at
+		}
 	})
 }
 

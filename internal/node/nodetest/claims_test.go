@@ -78,5 +78,12 @@ func TestRunBetweenTwoClustersIsSkipped(t *testing.T) {
 			require.WithinDuration(t, time.Now(), stats.LastSkip, time.Second)
 			require.Zero(t, stats.LastUnknown)
 		}
+
+		won, err = c.Node(1).ClaimTime(ctx, "recorded", planned)
+		require.NoError(t, err)
+		require.False(t, won)
+		stats := c.Node(1).Stats().Jobs["recorded"]
+		require.Zero(t, stats.Skips, "the newcomer has counted the run")
+		require.WithinDuration(t, time.Now(), stats.LastSkip, time.Second, "the newcomer may stop before it is scraped")
 	})
 }
