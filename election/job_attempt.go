@@ -107,6 +107,7 @@ func (r *jobRunner) run(ctx context.Context, hold *quorumlock.Hold, plan *cron.P
 	defer cancel()
 	began := r.env.LeaseClock()
 	err := errors.Join(r.call(jobCtx, planned, hold.Token()), hold.Err())
+	r.stale.record(hold.Err(), err)
 	r.updateStats(func(s *quorumlock.JobStats) { s.LastDuration = r.env.LeaseClock() - began })
 	if err != nil && draining.Err() != nil && hold.Err() == nil {
 		return fmt.Errorf("the ctx of Cron ended, as in a shutdown, and the run had %v to finish (see election.Drain): %w", r.drain, err)

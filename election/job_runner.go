@@ -35,6 +35,9 @@ type jobRunner struct {
 	lastRepeat  int64         // the last run that it has reported as a possible repeat
 	losses      jobLosses
 	unstored    map[string]unstoredMark // by suffix: the marks that the cluster has refused to store
+
+	stale       staleWarning
+	lastSuccess time.Time // of any process, at the last read of the record
 }
 
 // loop takes the job's lock whenever something is to do. So it also queues behind another process's run, and learns of its end.
@@ -92,6 +95,10 @@ func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
 	record := cron.RecordOf(r.name, r.withUnstored(registers), now-min(n.ClockLead(), 0).Milliseconds())
 	record.MayBeRestored = mayBeRestored
 	r.showLosses(&record)
+	if succeeded := record.Succeeded.ClaimedAt; !succeeded.Equal(r.lastSuccess) {
+		r.lastSuccess = succeeded
+		r.stale.clear() // this process may not get a run of its own for long
+	}
 	if missed, isBlocked := r.planner.Blocked(&record, now); isBlocked {
 		// Every process finds these runs itself.
 		r.reportMissLocally(cron.Miss{Runs: missed, Cause: &quorumlock.TickError{Job: r.name, Planned: cron.Time(missed.Last), Now: cron.Time(now), Last: record.Latest()}})

@@ -48,6 +48,11 @@ var singletons = map[string]singleton{
 			return keepWriting(ctx, term, pause, write)
 		}, election.Logger(discard))
 	},
+	"Cron": func(ctx context.Context, node *quorumlock.Node, pause time.Duration, write writeFunc) error {
+		return election.Cron(ctx, node, "ledger", election.Every(pause), func(ctx context.Context, _ time.Time, token fencing.Token) error {
+			return write(ctx, token)
+		}, election.Logger(discard))
+	},
 }
 
 // withSingletons runs a test for each kind of singleton, in three processes. warnings returns those of all three.
@@ -178,5 +183,22 @@ func TestRejectionsAfterTheLossOfTheLockAreNoWarning(t *testing.T) {
 		}, election.Logger(discard))
 		require.NoError(t, err)
 		require.Empty(t, warnings)
+	})
+}
+
+func TestSuccessOfAJobEndsTheStaleWarningInAllProcesses(t *testing.T) {
+	withJob(t, func(t *testing.T, _ *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
+		var store rejectingStore
+		j.work = func(ctx context.Context, a attempt) error { return store.write(ctx, a.token) }
+		defer j.start(eachMinute, nil, nodes[:2]...)()
+		isWarning := func(node *quorumlock.Node) bool { return len(node.Status().Warnings) > 0 }
+		for minute := 1; !isWarning(nodes[0]) || !isWarning(nodes[1]); minute++ {
+			require.Less(t, minute, 60)
+			advanceTo(60*minute + 10)
+		}
+		store.isRepaired.Store(true)
+		simtest.Elapse(time.Minute) // one run, in one of the two
+		require.False(t, isWarning(nodes[0]))
+		require.False(t, isWarning(nodes[1]))
 	})
 }
