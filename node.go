@@ -178,8 +178,7 @@ func (n *Node) OpenSession(ctx context.Context, opts ...SessionOption) (*Session
 // With Options.Discover, a newly founded cluster knows only the ticks that surviving replicas knew, so a tick can be
 // claimed again after a majority was lost. ClaimTime has no such exception.
 func (n *Node) ClaimTick(ctx context.Context, job string, tick int64) (bool, error) {
-	claimed, _, err := n.impl().SessionManager().ClaimTick(ctx, job, tick)
-	return claimed, err
+	return n.impl().ClaimTick(ctx, job, tick)
 }
 
 // ClaimTime claims the run of a job that is scheduled for the given time, and reports whether the caller should run it.

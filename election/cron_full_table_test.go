@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
@@ -199,5 +200,40 @@ func TestForgottenJobWaitsForRoom(t *testing.T) {
 		advanceTo(190)
 		require.Equal(t, []int{60, 180}, j.planned())
 		require.NotZero(t, totals(nodes...).Skips)
+	})
+}
+
+// Release afb84e41 has no optional marks, and every set of jobs that fits there must still fit.
+func TestOptionalMarksMakeRoom(t *testing.T) {
+	testenv.SkipSlow(t)
+	withJob(t, func(t *testing.T, x *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
+		ctx, n := t.Context(), x.Node(1)
+		isStored := func(name string) bool {
+			won, err := n.ClaimTick(ctx, name, 1)
+			return won && err == nil
+		}
+		const lent = 10
+		fillJobTable(t, n)
+		for i := range lent {
+			require.NoError(t, n.Admin().ForgetJob(ctx, fmt.Sprint("tenant/", i, "/0")))
+			require.True(t, isStored(fmt.Sprint("other/", i, cron.LossMark)))
+		}
+		require.False(t, isStored("other"+cron.UpcomingMark), "one optional mark does not displace another")
+
+		defer j.start(eachMinute, nil, nodes...)()
+		advanceTo(190)
+		require.Equal(t, []int{60, 120, 180}, j.planned())
+		const usedByJob = 3
+		for i := range lent - usedByJob - 1 {
+			require.True(t, isStored(fmt.Sprint("new/", i)))
+		}
+		won, err := n.ClaimTime(ctx, "timed", time.Now())
+		require.NoError(t, err)
+		require.True(t, won)
+
+		_, err = n.ClaimTick(ctx, "one too many", 1)
+		require.ErrorIs(t, err, quorumlock.ErrTooManyJobs)
+		advanceTo(250)
+		require.Equal(t, []int{60, 120, 180, 240}, j.planned())
 	})
 }

@@ -71,7 +71,7 @@ func (r *jobRunner) keepInMemory(mark string, tick int64, err error) {
 // isRefused reports whether the cluster will not store a mark, although the job may run. Permissions that were written
 // for an earlier release may lack the later marks, and a job's name may be too long for an optional mark.
 func isRefused(mark string, err error) bool {
-	isOptional := mark == cron.LossMark || mark == cron.UpcomingMark
+	isOptional := cron.IsOptionalMark(mark)
 	switch {
 	case errors.Is(err, quorumlock.ErrDenied):
 		return isOptional || mark == cron.AttemptMark

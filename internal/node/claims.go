@@ -17,6 +17,12 @@ import (
 // ErrSkipped is the result of a claim that the public ClaimTime reports only as false.
 var ErrSkipped = errors.New("it was planned before this cluster began, and an earlier cluster may have run it")
 
+// ClaimTick implements the public method.
+func (n *Node) ClaimTick(ctx context.Context, job string, tick int64) (bool, error) {
+	won, _, err := n.evictor.claim(ctx, job, func() (bool, locktype.JobInfo, error) { return n.manager.ClaimTick(ctx, job, tick) })
+	return won, err
+}
+
 // ClaimTime implements the public method, except that it returns ErrSkipped to every caller of a skipped run.
 func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error) {
 	m := n.manager
@@ -109,7 +115,7 @@ func (n *Node) ClaimRun(ctx context.Context, job string, planned time.Time) (won
 			return false, last, err
 		}
 	}
-	won, last, err = n.manager.ClaimTime(ctx, job, planned)
+	won, last, err = n.evictor.claim(ctx, job, func() (bool, locktype.JobInfo, error) { return n.manager.ClaimTime(ctx, job, planned) })
 	if _, isInstance := n.role.(*Instance); won && isInstance { // a remote client's session would count against its quota
 		n.manager.PublishOwner()
 	}
@@ -190,10 +196,7 @@ func (unknownJobError) Unwrap() error { return errs.ErrNotHeld }
 
 // ForgetJob deletes the register of a job, and then the marks of election.Cron.
 func (n *Node) ForgetJob(ctx context.Context, job string) error {
-	forget := func(name string) error {
-		return n.manager.GroupOf(name).Call(ctx, name, wire.Command{Op: wire.ForgetJob, Name: name, Extras: &wire.Extras{}})
-	}
-	result := forget(job)
+	result := n.forgetRegister(ctx, job)
 	if errors.Is(result, errs.ErrNotHeld) {
 		result = unknownJobError(job)
 	}
@@ -205,10 +208,14 @@ func (n *Node) ForgetJob(ctx context.Context, job string) error {
 		return err
 	}
 	for _, name := range cron.MarksOf(job, registers) {
-		if err := forget(name); err != nil && !errors.Is(err, errs.ErrNotHeld) {
+		if err := n.forgetRegister(ctx, name); err != nil && !errors.Is(err, errs.ErrNotHeld) {
 			return err
 		}
 		result = nil
 	}
 	return result
+}
+
+func (n *Node) forgetRegister(ctx context.Context, name string) error {
+	return n.manager.GroupOf(name).Call(ctx, name, wire.Command{Op: wire.ForgetJob, Name: name, Extras: &wire.Extras{}})
 }

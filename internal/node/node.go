@@ -35,6 +35,8 @@ type Node struct {
 
 	forwarder *forward.ServiceForwarder // set for an instance
 
+	evictor *markEvictor
+
 	jobs      *NamedStats[locktype.JobStats]
 	nextRuns  *NamedStats[time.Time]
 	elections *NamedStats[locktype.ElectionStats]
@@ -69,6 +71,7 @@ func newNode(m *session.Manager, fastTier *fast.Tier, reader protocol.Reader, tr
 		elections: new(NamedStats[locktype.ElectionStats]),
 		spreads:   new(NamedStats[locktype.SpreadStats]),
 	}
+	n.evictor = newMarkEvictor(n)
 	switch role := r.(type) {
 	case *Instance:
 		n.forwarder = discovery.Forwarding(role.discovery).NewServiceForwarder()

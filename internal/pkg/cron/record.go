@@ -27,6 +27,11 @@ const (
 	UpcomingMark = MarkPrefix + "upcoming" + ScheduleMark // a Registration for all of the next planned times
 )
 
+// IsOptionalMark reports whether a register's name, or a suffix alone, is that of an optional mark.
+func IsOptionalMark(name string) bool {
+	return strings.HasSuffix(name, LossMark) || strings.HasSuffix(name, UpcomingMark)
+}
+
 // LockSuffix turns a job's name into that of its lock, so that the job can lock its own name.
 const LockSuffix = "#singleton"
 
