@@ -43,7 +43,7 @@ func AdmitPgx[Tag any](ctx context.Context, f *Fence, tx interface {
 	}
 	first, retry := f.pgxQueries(resource, t)
 	_, err := tx.Exec(ctx, first)
-	for err != nil && strings.Contains(err.Error(), waitedLong) {
+	for err != nil && retry != "" && strings.Contains(err.Error(), waitedLong) {
 		_, err = tx.Exec(ctx, retry)
 	}
 	if admitted, isStale := parseRejection(err); isStale {
