@@ -50,9 +50,6 @@ func warnUnknownVariables(environ []string, getenv func(string) string) {
 	}
 }
 
-// startOfName matches as much of a name as a person may have meant.
-var startOfName = regexp.MustCompile(`^\W*(?i:` + prefix + `)[A-Z_]{0,12}`)
-
 // mayContainSecret reports whether a name is long enough to contain a secret. If the equals sign after a name is missing,
 // the name reaches to the equals sign at the end of base64.
 func mayContainSecret(name string) bool { return len(name) >= len(prefix)+secrets.MinLen }
@@ -62,5 +59,5 @@ func withoutValue(name string) string {
 	if !mayContainSecret(name) {
 		return name
 	}
-	return startOfName.FindString(name) + "..."
+	return prefix + "..."
 }

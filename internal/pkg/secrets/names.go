@@ -17,8 +17,8 @@ const (
 	word = `(?:\d+|(?:[\p{Ll}\p{Lo}]+|\p{Lu}+|\p{Ll}*(?:\p{Lu}\p{Ll}{2,})+)\d*)`
 	// A name is one word, or several that are joined.
 	name = word + `(?:[-_.+:/\\ ]` + word + `)*`
-	// An identifier may also have digits inside, as k8s and a hash do, or short words, as MyApp does.
-	identifier = `(?:` + word + `|[a-z\d]+|[A-Z\d]+|(?:[A-Z][a-z]+)+)`
+	// An identifier may also have digits inside, as k8s and a hash do, or short words, as myAppV2 does.
+	identifier = `(?:` + word + `|[a-z\d]+|[A-Z\d]+|[a-z]*(?:[A-Z][a-z]+)*[A-Z]*\d*)`
 	// An encoded value is base64 in either alphabet, hexadecimal or a UUID.
 	encoded = `[\w+/-]{32,}={0,2}`
 
@@ -39,11 +39,19 @@ var (
 	encodedOnly  = regexp.MustCompile(`^` + encoded + `$`)
 
 	// A passphrase has words too, but no sign of a syntax. A dot counts only ahead of a file name's extension.
-	syntax = regexp.MustCompile("[:=/\\\\${<]|^[#;%`[(]|^[\\w-]+\\.[a-z]+$")
+	syntax = regexp.MustCompile("[:=/\\\\${<%]|^[#;`[(]|^[\\w-]+\\.[a-z]+$")
 
 	severalWords    = regexp.MustCompile(`^` + punctuation + `*` + word + `(?:` + punctuation + `+` + word + `)+` + punctuation + `*$`)
-	identifiersOnly = regexp.MustCompile(`^` + punctuation + `*` + identifier + `(?:[-_.+:/\\ =#@]+` + identifier + `)*` + punctuation + `*$`)
-	templateOrURL   = regexp.MustCompile(`^(?:\$\(.*\)|\$\{.*\}|\{\{.*\}\}|.*\b[a-z]{2,}\d?://.*)$`)
+	identifiersOnly = regexp.MustCompile(`^` + punctuation + `*` + identifier + `(?:[-_.+:/\\ =#@$]+` + identifier + `)*` + punctuation + `*$`)
+
+	// These signs need several characters in a row, so they count whatever the rest of the text is.
+	clearSyntax = regexp.MustCompile(strings.Join([]string{
+		"^\\$\\(.*\\)$|^`.* .*`$",                     // a command
+		`^\$\{.*\}$|\$[({][\w.]{4,}[)}]|%[A-Z_]{4,}%`, // a variable
+		`\{\{.*\}\}|#\{[\w.]{8,}\}`,                   // a template
+		`^(?:\.\.?/|~/|file:)`,                        // a path
+		`\b[a-z]{2,}\d?://`,                           // a URL
+	}, "|"))
 
 	// A path without the characters that could separate a name from a secret.
 	pathCharacters = regexp.MustCompile(`^(?:[A-Za-z]:)?[\pL\d_.~$%(){}/\\-]+$`)
@@ -51,7 +59,7 @@ var (
 	// The name ahead of a value, or the first directories of a path.
 	leadingName = longest(`^(?:[<{]?["']?|[$@]|~?/|\.\.?/|[A-Z]:\\)` + name + `["']? ?[:=/\\]`)
 	// Encoded values with nothing but names and delimiters around them.
-	delimitedValue = regexp.MustCompile(`^\$?` + delimiter + `*(?:` + name + delimiter + `+)*` + encoded +
+	delimitedValue = regexp.MustCompile(`^[$#]?` + delimiter + `*(?:` + name + delimiter + `+)*` + encoded +
 		`(?:` + delimiter + `+(?:` + name + `|` + encoded + `))*` + delimiter + `*$`)
 )
 
@@ -67,7 +75,7 @@ func beginsWithName(text string) bool {
 	switch {
 	case paddedBase64.MatchString(text), !syntax.MatchString(text):
 		return false
-	case severalWords.MatchString(text), identifiersOnly.MatchString(text), templateOrURL.MatchString(text):
+	case severalWords.MatchString(text), identifiersOnly.MatchString(text), clearSyntax.MatchString(text):
 		return true
 	case filepath.IsAbs(text) && beginsWithDirectory(text):
 		return true
@@ -91,10 +99,10 @@ func beginsWithDirectory(text string) bool {
 	return err == nil && info.IsDir()
 }
 
-// hasTextBesideSecret reports whether a part of text would be a secret by itself.
+// hasTextBesideSecret reports whether text has a comment, or a part that would be a secret by itself.
 func hasTextBesideSecret(text string) bool {
 	if fields := strings.Fields(text); len(fields) > 1 {
-		return slices.ContainsFunc(fields, isLongEnough)
+		return slices.ContainsFunc(fields, isLongEnough) || comment.MatchString(text)
 	}
 	return delimitedValue.MatchString(text) && !encodedOnly.MatchString(text)
 }

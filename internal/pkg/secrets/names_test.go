@@ -46,6 +46,15 @@ func TestAReferenceIsNoSecret(t *testing.T) {
 		"$(aws secretsmanager get-secret-value --secret-id app-a1B2c3)",
 		"<%= ENV['THE_SECRET_OF_THE_PODS'] %>",
 		"QUORUMLOCK_SECRET_OF_THE_PRODUCTION_PODS=",
+		"myapp-$(K8S_NAMESPACE)-quorumlock-secret",
+		"myapp-$K8S_NAMESPACE-quorumlock-secret",
+		"{{ .Release.Name }}-quorumlock-k8s-secret",
+		"secret-${var.projectID}-${var.environment}",
+		"#{QuorumlockPeerSecretForProductionEU}",
+		"/mnt/secrets-store/quorumlockDB-secret",
+		"~/.config/myAppV2/quorumlock-secret.txt",
+		"file:./config/myAppDB/quorumlock.secret",
+		"CHANGE_ME # openssl rand -base64 32",
 		// These are encrypted, and the ciphertext is public.
 		"vault:v1:" + first, "ENC(" + first + ")", "{cipher}" + hexadecimal, "encrypted:" + first,
 	} {
@@ -59,7 +68,7 @@ func TestAReferenceIsNoSecret(t *testing.T) {
 
 func TestANameBesideASecretIsRefused(t *testing.T) {
 	forEveryValue := []string{
-		"secret: %s\n", "key: %s", "key:\t%s", "secret:\n  %s\n", "secret: |\n  %s\n", "- %s\n", "secret = '%s'", "%s # production",
+		"secret: %s\n", "key: %s", "key:\t%s", "secret:\n  %s\n", "secret: |\n  %s\n", "- %s\n", "secret = '%s'", "%s # production", "#%[1]s\n%[1]s",
 		`{"secret":"%s"}`, `{"key":"%s"}`, "{\n  \"secret\": \"%s\"\n}\n",
 		"QUORUMLOCK_SECRET=%s\n", "SECRET=%s", "export QUORUMLOCK_SECRET=\"%s\"\n", "peers.secret=%s",
 		"The secret of the production cluster\n%s", "the-secret-of-the-production-cluster\n%s", "%s\n2027-01-05T07:49:38.123456789+00:00",

@@ -68,7 +68,7 @@ func split(text string) (all []string, err error) {
 			found := splitLine(line)
 			// A title or a name would be a further secret, which everyone knows.
 			mayBeTitle := hasSeveralLines || len(found) > 1
-			if mayBeTitle && slices.ContainsFunc(found, hasSeveralWords) {
+			if mayBeTitle && slices.ContainsFunc(found, looksLikeTitle) {
 				return nil, explainOtherText(line)
 			}
 			all = append(all, found...)
@@ -86,7 +86,9 @@ func splitLine(line string) []string {
 	return fields
 }
 
-func hasSeveralWords(s string) bool { return len(typed.List(s)) > 1 || severalWords.MatchString(s) }
+func looksLikeTitle(s string) bool {
+	return len(typed.List(s)) > 1 || severalWords.MatchString(s) || comment.MatchString(s)
+}
 
 func isInBrackets(s string) bool { return strings.HasPrefix(s, "[") && strings.HasSuffix(s, "]") }
 
@@ -125,7 +127,8 @@ func check(all []string) error {
 // explainOtherText returns the error for a line that contains something other than a secret.
 func explainOtherText(line string) error {
 	if comment.MatchString(line) {
-		return errors.New(`must contain only secrets, but has a comment that begins with "#"`)
+		return errors.New(`must contain only secrets, but has a comment that begins with "#". ` +
+			`If a secret begins so, put all secrets on one line, with commas between them`)
 	}
 	return errors.New("must contain only secrets, but has other text too, such as a title, a stray quote, " +
 		"or a name as in YAML, JSON or a .env file. Keep only the value, and put a comma between two secrets")
@@ -134,7 +137,7 @@ func explainOtherText(line string) error {
 // explainName returns the error for a text that begins with a name.
 func explainName(text string) error {
 	switch {
-	case strings.HasPrefix(text, "#"):
+	case comment.MatchString(text):
 		return explainOtherText(text)
 	case typed.HasUnexpandedVariable(text):
 		return errors.New("seems to contain a variable or a command that was not expanded, such as $(NAME), $NAME or {{ NAME }}")

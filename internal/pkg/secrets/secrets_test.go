@@ -70,7 +70,7 @@ func TestRefusals(t *testing.T) {
 		strings.Repeat(first+"\n", 9): "has 9 secrets",
 		"# This file is managed by a tool that all use":           "must contain only secrets",
 		"; This file is managed by a tool that all use\n" + first: "must contain only secrets",
-		strings.Repeat("#", 40) + "\n" + first:                    "without any letter or digit",
+		strings.Repeat("#", 40) + "\n" + first:                    "must contain only secrets",
 		filepath.Join(t.TempDir(), "not", "mounted", "secret"):    "looks like a path",
 		"[]":    "is empty",
 		`"" ""`: "is empty",
