@@ -46,11 +46,12 @@ var (
 
 	// These signs need several characters in a row, so they count whatever the rest of the text is.
 	clearSyntax = regexp.MustCompile(strings.Join([]string{
-		"^\\$\\(.*\\)$|^`.* .*`$",                     // a command
-		`^\$\{.*\}$|\$[({][\w.]{4,}[)}]|%[A-Z_]{4,}%`, // a variable
-		`\{\{.*\}\}|#\{[\w.]{8,}\}`,                   // a template
-		`^(?:\.\.?/|~/|file:)`,                        // a path
-		`\b[a-z]{2,}\d?://`,                           // a URL
+		"^\\$\\(.*\\)$|^`.* .*`$",                                    // a command
+		`^\$\{.*\}$|\$\{[\w.:-]{2,}\}|\$\([\w. /-]{3,}\)`,            // a variable
+		`%[A-Z_]{4,}%|%(?:[A-Z][a-z]{2,})+%`,                         // a variable of Windows
+		`\{\{.*\}\}|#\{[\w.:-]{8,}\}`,                                // a template
+		`^(?:\.\.?/|~/|file:|\$[A-Z_]{3,}/|/[\w./-]*[._-][\w./-]*$)`, // a path
+		`\b[a-z]{2,}\d?://`,                                          // a URL
 	}, "|"))
 
 	// A path without the characters that could separate a name from a secret.

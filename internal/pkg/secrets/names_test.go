@@ -55,6 +55,12 @@ func TestAReferenceIsNoSecret(t *testing.T) {
 		"~/.config/myAppV2/quorumlock-secret.txt",
 		"file:./config/myAppDB/quorumlock.secret",
 		"CHANGE_ME # openssl rand -base64 32",
+		"k8s-${ENV}-quorumlock-peer-secret-value",
+		"MyApp-${AWS::StackName}-quorumlock-secret",
+		"$(pwd)/k8s/quorumlock-peer-secret.txt",
+		`%ProgramData%\MyApp\quorumlock-secret.txt`,
+		"$HOME/.config/APIGateway/quorumlock-secret.txt",
+		"/app/APIGateway/quorumlock-peer-secret.txt",
 		// These are encrypted, and the ciphertext is public.
 		"vault:v1:" + first, "ENC(" + first + ")", "{cipher}" + hexadecimal, "encrypted:" + first,
 	} {
