@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -13,6 +14,8 @@ import (
 
 // relistInterval keeps the refused claims of a full table from listing all registers again and again.
 const relistInterval = 10 * time.Second
+
+var errNothingToEvict = errors.New("the table has no optional mark")
 
 // A markEvictor deletes optional marks of election.Cron from a full table, so that they never take the room of a register
 // that a job needs. See docs/design/elections-and-jobs.md, "A full table".
@@ -33,55 +36,68 @@ func (e *markEvictor) claim(ctx context.Context, name string, claimOnce func() (
 	for {
 		won, last, err := claimOnce()
 		needsRoom := errors.Is(err, errs.ErrTooManyJobs) && !cron.IsOptionalMark(name)
-		if !needsRoom || !e.evictFor(ctx, name) {
+		if !needsRoom {
 			return won, last, err
+		}
+		err = e.evictFor(ctx, name)
+		if errors.Is(err, errNothingToEvict) || errors.Is(err, errs.ErrDenied) {
+			return claimOnce() // another caller may have made room, or created this register
+		}
+		if err != nil { // not ErrTooManyJobs, which a caller would not retry
+			return false, last, err
 		}
 	}
 }
 
-// evictFor deletes an optional mark in the Raft group of name, and reports whether the claim is worth another try.
-func (e *markEvictor) evictFor(ctx context.Context, name string) bool {
-	mark, found := e.take(ctx, name)
-	if !found {
-		return false
-	}
-	err := e.node.forgetRegister(ctx, mark)
-	return err == nil || errors.Is(err, errs.ErrNotHeld) // another process was faster
-}
-
-// take returns an optional mark in the Raft group of name. No other caller in this process gets that mark.
-func (e *markEvictor) take(ctx context.Context, name string) (mark string, found bool) {
+// evictFor deletes an optional mark in the Raft group of name. It also returns nil if another process was faster.
+func (e *markEvictor) evictFor(ctx context.Context, name string) error {
 	select {
 	case e.turn <- struct{}{}:
 		defer func() { <-e.turn }()
 	case <-ctx.Done():
-		return "", false
+		return fmt.Errorf("quorumlock: make room for job %q: %w", name, ctx.Err())
 	}
-	m := e.node.manager
-	isInGroup := func(mark string) bool { return m.GroupOf(mark) == m.GroupOf(name) }
-	i := slices.IndexFunc(e.names, isInGroup)
-	if i < 0 && m.LeaseClock() >= e.nextList {
-		e.names = e.list(ctx)
-		i = slices.IndexFunc(e.names, isInGroup)
-		if i < 0 && ctx.Err() == nil {
-			e.nextList = m.LeaseClock() + relistInterval
-		}
+	mark, err := e.take(ctx, name)
+	if err != nil {
+		return err
 	}
-	if i < 0 {
-		return "", false
+	err = e.node.forgetRegister(ctx, mark)
+	if errors.Is(err, errs.ErrNotHeld) {
+		e.names = nil // the other process may have deleted thousands of them
+		return nil
 	}
-	mark = e.names[i]
-	e.names = slices.Delete(e.names, i, i+1)
-	return mark, true
+	return err
 }
 
-// list returns no names if the registers cannot be read. The caller then gets the refusal of its claim.
-func (e *markEvictor) list(ctx context.Context) (names []string) {
-	registers, _ := e.node.reader.Jobs(ctx, "" /* prefix */)
-	for _, register := range registers {
-		if cron.IsOptionalMark(register.Name) {
-			names = append(names, register.Name)
+// take removes an optional mark in the Raft group of name from e.names, and returns it.
+func (e *markEvictor) take(ctx context.Context, name string) (string, error) {
+	m := e.node.manager
+	isInGroup := func(mark string) bool { return m.GroupOf(mark) == m.GroupOf(name) }
+	if !slices.ContainsFunc(e.names, isInGroup) {
+		if m.LeaseClock() < e.nextList {
+			return "", errNothingToEvict
+		}
+		if err := e.list(ctx); err != nil {
+			return "", err
 		}
 	}
-	return names
+	i := slices.IndexFunc(e.names, isInGroup)
+	if i < 0 {
+		e.nextList = m.LeaseClock() + relistInterval
+		return "", errNothingToEvict
+	}
+	mark := e.names[i]
+	e.names = slices.Delete(e.names, i, i+1)
+	return mark, nil
+}
+
+func (e *markEvictor) list(ctx context.Context) error {
+	registers, err := e.node.reader.Jobs(ctx, "" /* prefix */)
+	e.names = nil
+	for _, register := range registers {
+		if cron.IsOptionalMark(register.Name) {
+			e.names = append(e.names, register.Name)
+		}
+	}
+	return err
 }

@@ -124,6 +124,9 @@ func (c *Carryover) Restoration(level byte, grace time.Duration, now time.Time) 
 	for _, job := range slices.Sorted(maps.Keys(c.Ticks)) {
 		r.ticks = append(r.ticks, c.Ticks[job])
 	}
+	if len(r.ticks) > wire.MaxJobs { // one survivor may still have the marks whose room another has given away
+		r.dropOptionalMarks()
+	}
 	unmarked := make(map[string]time.Duration)
 	for _, holder := range slices.Sorted(maps.Keys(c.Holds)) {
 		for _, name := range slices.Sorted(maps.Keys(c.Holds[holder])) {

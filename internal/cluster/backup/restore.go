@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/benbjohnson/clock"
@@ -11,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
+	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
@@ -61,6 +63,9 @@ func Read(path string, groups int) (*Restoration, error) {
 	if r.token > limits.MaxRestoredToken {
 		return nil, fmt.Errorf("%w: %s: token %s is so large that there is no room for larger ones", errs.ErrBackup, path, r.token)
 	}
+	if r.checkCapacity(groups) != nil {
+		r.dropOptionalMarks()
+	}
 	if err := r.checkCapacity(groups); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
@@ -69,6 +74,11 @@ func Read(path string, groups int) (*Restoration, error) {
 
 // Checksum returns the checksum that identifies the backup.
 func (r *Restoration) Checksum() string { return r.info.Sum }
+
+// dropOptionalMarks leaves out the registers that a job can do without. They must not take the room of a claimed tick.
+func (r *Restoration) dropOptionalMarks() {
+	r.ticks = slices.DeleteFunc(r.ticks, func(t wire.JobRecord) bool { return cron.IsOptionalMark(t.Job) })
+}
 
 // checkCapacity returns an error if the given number of groups cannot hold all ticks and lock delays. Nothing may be
 // dropped: a missing tick could be claimed again, and a lock without its delay could be granted too early. The check
