@@ -1,7 +1,8 @@
 package discovery
 
 import (
-	"cmp"
+	"net"
+	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
@@ -18,8 +19,11 @@ func (in *Instance) authWarningLocked() string {
 			continue
 		}
 		err := in.exchangeErrorLocked(address)
-		if m := cmp.Or(peer.MismatchOf(err), t.InboundMismatch(address)); m != 0 {
+		if m := peer.MismatchOf(err); m != 0 {
 			return health.DescribeMismatch(m, in.nameOf(address))
+		}
+		if m := t.InboundMismatch(address); m != 0 {
+			return health.DescribeMismatch(m, in.nameOfDialerLocked(address))
 		}
 		// The proxy of a dead instance closes the connection too, but does not respond to the plaintext of noteDialError.
 		// Only an instance that tracks a rollout sends that plaintext. With Join, a guess would hide the step that ends an outage.
@@ -31,6 +35,20 @@ func (in *Instance) authWarningLocked() string {
 		}
 	}
 	return suspicion
+}
+
+// nameOfDialerLocked names the instance that has dialed from the host of address. A refused connection does not show which
+// of several instances on one host it came from.
+func (in *Instance) nameOfDialerLocked(address string) string {
+	host, _, _ := net.SplitHostPort(address)
+	isOtherOnHost := func(other string) bool {
+		otherHost, _, _ := net.SplitHostPort(other)
+		return otherHost == host && other != address && other != in.state.Address()
+	}
+	if slices.ContainsFunc(in.state.List.Addresses, isOtherOnHost) {
+		return "a process at " + host
+	}
+	return in.nameOf(address)
 }
 
 func (in *Instance) describeClosingPeer(address string) string {

@@ -56,7 +56,8 @@ func DescribeRefuser(other string, err error) string {
 func AdviceFor(m peer.Mismatch) string {
 	if m == peer.SecretsDiffer {
 		return "Give all processes the same secret, or undo the update. " +
-			"To change the secret, add the new one in one rolling update, and remove the old one in the next"
+			"To change the secret, add the new one in one rolling update, and remove the old one in the next. " +
+			"If a process has missed the first update, restart it with both secrets"
 	}
 	return TurnAuthAdvice
 }
