@@ -19,7 +19,7 @@ func setEntry(t *testing.T, entry string) {
 }
 
 func TestASecretInTheNameOfItsVariableIsAnError(t *testing.T) {
-	for _, start := range []string{"QUORUMLOCK_SECRET:", "QUORUMLOCK_SECRET: ", "QUORUMLOCK_SECRET ", `"QUORUMLOCK_SECRET":"`, "QUORUMLOCK_SECRET_FILE:"} {
+	for _, start := range []string{"QUORUMLOCK_SECRET:", "QUORUMLOCK_SECRET: ", "QUORUMLOCK_SECRET ", "QUORUMLOCK_SECRET =", `"QUORUMLOCK_SECRET":"`, "QUORUMLOCK_SECRET_FILE:"} {
 		for _, value := range []string{oldSecret, oldSecret + "," + oldSecret} {
 			t.Run(start, func(t *testing.T) {
 				setEntry(t, start+value)

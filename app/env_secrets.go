@@ -50,12 +50,11 @@ func (env environment) isSet(name string) bool {
 	return env(prefix+name) != "" || isSet && value == ""
 }
 
-// misspelledSecret matches an entry of the environment in which something other than an equals sign follows the name of a
-// variable for the secret. A colon in a list of Compose gives such an entry, because base64 ends with an equals sign.
-var misspelledSecret = regexp.MustCompile(`(?i)^\W*(QUORUMLOCK_SECRET(?:_FILE)?)["']?(?:\s*:|\s+[^\s=])`)
+// misspelledSecret matches an entry of the environment in which a colon or a space follows the name of a variable
+// for the secret. A colon in a list of Compose gives such an entry, because base64 ends with an equals sign.
+var misspelledSecret = regexp.MustCompile(`(?i)^\W*(QUORUMLOCK_SECRET(?:_FILE)?)["']?[:\s]`)
 
-// checkSecretNames returns an error if the secret has become a part of its variable's name. The process would otherwise
-// run without authentication.
+// checkSecretNames returns an error for such an entry. The process would otherwise run without authentication.
 func checkSecretNames(environ []string, getenv func(string) string) error {
 	for _, entry := range environ {
 		name, value, _ := strings.Cut(entry, "=")

@@ -155,7 +155,7 @@ func (f *Fence) wrapAdmissionError(err error, resource string, t fencing.Token) 
 	case errors.Is(err, ErrOutdatedSnapshot):
 		return fmt.Errorf("sqlfence: token %d for %q not admitted: %w", t, resource, err)
 	case missingTable.MatchString(err.Error()):
-		return fmt.Errorf("sqlfence: the database has no table %s: call CreateTable once, or run what Schema returns: %w", f.table, err)
+		return fmt.Errorf("sqlfence: the database has no table %s: call CreateTable or CreateTablePgx once, or run what Schema returns: %w", f.table, err)
 	}
 	return fmt.Errorf("sqlfence: token %d for %q not checked: %w", t, resource, err)
 }

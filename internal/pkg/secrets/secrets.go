@@ -141,7 +141,9 @@ func explainName(text string) error {
 		return explainOtherText(text)
 	case typed.HasUnexpandedVariable(text):
 		return errors.New("seems to contain a variable or a command that was not expanded, such as $(NAME), $NAME or {{ NAME }}")
+	case LooksLikePath(text), strings.HasPrefix(text, "file:"):
+		return errors.New("looks like a path, but must be the secret itself. For a file, app.FromEnv has QUORUMLOCK_SECRET_FILE")
 	}
-	return errors.New("must be the secret itself, but begins with a name. It looks like a path, a line of YAML, JSON or a .env file, " +
-		"or a reference that was not resolved, such as vault:app#key. Give only the value, or put the path of its file in QUORUMLOCK_SECRET_FILE")
+	return errors.New("must be only the value of the secret, but begins with a name, as a line of YAML, JSON or a .env file does, " +
+		"or a reference that was not resolved, such as vault:app#key")
 }
