@@ -5,7 +5,7 @@ go 1.26.0
 require (
 	github.com/prometheus/client_golang v1.23.2
 	github.com/prometheus/client_model v0.6.2
-	github.com/quorumlock/quorumlock v0.0.0-20270104212924-4f3fef0a3824
+	github.com/quorumlock/quorumlock v0.0.0-20270105090929-76a7f8e43875
 	github.com/stretchr/testify v1.12.1
 )
 

@@ -17,7 +17,7 @@ require (
 	github.com/prometheus/client_golang v1.23.2
 	github.com/prometheus/common v0.67.5
 	github.com/prometheus/prometheus v0.311.3
-	github.com/quorumlock/quorumlock v0.0.0
+	github.com/quorumlock/quorumlock v0.0.0-20270105090929-76a7f8e43875
 	github.com/quorumlock/quorumlock/adapters/asynq v0.0.0
 	github.com/quorumlock/quorumlock/adapters/gocron v0.0.0
 	github.com/quorumlock/quorumlock/adapters/goose v0.0.0

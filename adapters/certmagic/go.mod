@@ -5,7 +5,7 @@ go 1.26.0
 require (
 	github.com/caddyserver/certmagic v0.25.4
 	github.com/letsencrypt/pebble/v2 v2.10.3
-	github.com/quorumlock/quorumlock v0.0.0-20270104212924-4f3fef0a3824
+	github.com/quorumlock/quorumlock v0.0.0-20270105090929-76a7f8e43875
 	github.com/stretchr/testify v1.12.1
 	go.uber.org/zap v1.27.1
 	golang.org/x/sync v0.25.0

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorumlock/adapters/goose
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorumlock v0.0.0-20270104212924-4f3fef0a3824
+	github.com/quorumlock/quorumlock v0.0.0-20270105090929-76a7f8e43875
 	github.com/stretchr/testify v1.12.1
 )
 

@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/cespare/xxhash/v2 v2.3.0
-	github.com/quorumlock/quorumlock v0.0.0-20270104212924-4f3fef0a3824
+	github.com/quorumlock/quorumlock v0.0.0-20270105090929-76a7f8e43875
 	github.com/redis/rueidis v1.0.79
 	github.com/stretchr/testify v1.12.1
 )
