@@ -377,6 +377,17 @@ var badHistories = []struct {
 		j.Attempts[2].Late = time.Second
 		return func() { s.Polls[0].To = at(20) }
 	}},
+	{"cron shutdowns are no deaths", "the next holder finds no outcome", func(s sketch) func() {
+		j := s.cronJob(20, 40, 60)
+		stopped := s.life(kindReplica)
+		stopped.Clean = true
+		j.AtLeastOnce = true
+		j.Reports = []CronReport{
+			{Life: stopped.Name, At: at(40), First: at(40), Last: at(40), Attempt: 1, IsShutdown: true},
+			{Life: string(kindClient), At: at(41), First: at(40), Last: at(40), Attempt: 1, IsDeath: true},
+		}
+		return func() { stopped.Clean = false }
+	}},
 	{"cron skips are not called unknown", "by a process that ran the job", func(s sketch) func() {
 		j := s.cronJob(20, 60)
 		j.Reports = []CronReport{{Life: string(kindClient), At: at(60), First: at(40), Last: at(40), IsSkip: true, IsUnknown: true}}
