@@ -54,12 +54,16 @@ func (env environment) isSet(name string) bool {
 // for the secret. A colon in a list of Compose gives such an entry, because base64 ends with an equals sign.
 var misspelledSecret = regexp.MustCompile(`(?i)^\W*(QUORUMLOCK_SECRET(?:_FILE)?)["']?[:\s]`)
 
-// checkSecretNames returns an error for such an entry. The process would otherwise run without authentication.
+// checkSecretNames returns an error for an entry that matches misspelledSecret. The process would otherwise run
+// without authentication.
 func checkSecretNames(environ []string, getenv func(string) string) error {
 	for _, entry := range environ {
+		match := misspelledSecret.FindStringSubmatch(entry)
+		if match == nil {
+			continue
+		}
 		name, value, _ := strings.Cut(entry, "=")
-		isRead := getenv(name) == value // or else the caller takes its options from another source
-		if match := misspelledSecret.FindStringSubmatch(entry); match != nil && isRead {
+		if getenv(name) == value { // or else the caller takes its options from another source
 			return fmt.Errorf("%s is followed by a colon or a space, and so is not set: write %[1]s=VALUE", match[1])
 		}
 	}

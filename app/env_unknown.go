@@ -37,8 +37,11 @@ func warnUnknownVariables(environ []string, getenv func(string) string) {
 			name = strings.ToUpper(name)
 		}
 		cleanName := typed.Value(name) // strips what hand-typed text may have: a byte-order mark, white space or quotes
-		isRead := getenv(name) != "" || value == "" && mayContainSecret(name)
-		if !strings.HasPrefix(strings.ToUpper(cleanName), prefix) || !isRead {
+		if !strings.HasPrefix(strings.ToUpper(cleanName), prefix) {
+			continue
+		}
+		hasValueInName := value == "" && mayContainSecret(name)
+		if getenv(name) == "" && !hasValueInName {
 			continue
 		}
 		short, exact := strings.CutPrefix(name, prefix)

@@ -63,10 +63,12 @@ func Read(path string, groups int) (*Restoration, error) {
 	if r.token > limits.MaxRestoredToken {
 		return nil, fmt.Errorf("%w: %s: token %s is so large that there is no room for larger ones", errs.ErrBackup, path, r.token)
 	}
-	if r.checkCapacity(groups) != nil {
+	err = r.checkCapacity(groups)
+	if err != nil {
 		r.dropOptionalMarks()
+		err = r.checkCapacity(groups)
 	}
-	if err := r.checkCapacity(groups); err != nil {
+	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return r, nil
@@ -80,7 +82,7 @@ func (r *Restoration) dropOptionalMarks() {
 	r.ticks = slices.DeleteFunc(r.ticks, func(t wire.JobRecord) bool { return cron.IsOptionalMark(t.Job) })
 }
 
-// checkCapacity returns an error if the given number of groups cannot hold all ticks and lock delays. Nothing may be
+// checkCapacity returns an error if the given number of groups cannot hold all ticks and lock delays. None of them may be
 // dropped: a missing tick could be claimed again, and a lock without its delay could be granted too early. The check
 // fails only if the backup has more groups than the new cluster, or if names were chosen to fill one page (hash
 // partition) of the lock table.
