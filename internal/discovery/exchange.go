@@ -118,7 +118,7 @@ func (in *Instance) reportLocked() *report.Report {
 	r.Hurried = in.hurried
 	r.Available = in.isAvailableLocked()
 
-	r.ConnectsOneWay = in.cfg.Engine.Auth.ConnectsOneWay()
+	r.AcceptsOneCredential = in.cfg.Engine.Auth.AcceptsOneCredential()
 
 	// The rest is for operators.
 	r.Waiting = in.waiting

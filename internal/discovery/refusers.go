@@ -73,7 +73,7 @@ func (s *RefuserSearch) leaderVouchesLocked() bool {
 		return false
 	}
 	r := in.state.ReportFrom(in.now(), in.state.Leader())
-	return r != nil && r.HasQuorum() && r.ConnectsOneWay
+	return r != nil && r.HasQuorum() && r.AcceptsOneCredential
 }
 
 // dialAll returns the errors of the addresses that refuse this instance.

@@ -64,8 +64,8 @@ type Report struct {
 
 	// SecretCount is only shown to operators. Releases up to afb84e41 omit it.
 	SecretCount int `json:"secret_count,omitempty"`
-	// ConnectsOneWay says that all peers use the same credentials to reach it. Releases up to afb84e41 omit it.
-	ConnectsOneWay bool `json:"one_way,omitempty"`
+	// AcceptsOneCredential says that it accepts only one secret, or only plaintext. Releases up to afb84e41 omit it.
+	AcceptsOneCredential bool `json:"one_credential,omitempty"`
 
 	// These times are in Unix milliseconds.
 	Clock      int64 `json:"clock,omitempty"`       // its wall clock

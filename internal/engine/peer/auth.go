@@ -68,9 +68,9 @@ func (a Auth) SecretCount() int {
 	return len(protocols)
 }
 
-// ConnectsOneWay reports whether the process accepts only plaintext, or only one secret. Certificates do not count,
+// AcceptsOneCredential reports whether the process accepts only plaintext, or only one secret. Certificates do not count,
 // since two peers may have them from different authorities.
-func (a Auth) ConnectsOneWay() bool {
+func (a Auth) AcceptsOneCredential() bool {
 	return len(a.Secrets) <= 1 && a.Certificates == nil && !a.AllowPlaintext
 }
 

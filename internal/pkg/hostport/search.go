@@ -57,15 +57,18 @@ func (s sources) searchAfterFailure(ctx context.Context, host, failed string, re
 	domainHasFailed := failed != asWritten
 	for _, name := range remaining {
 		ips, err := s.lookupFullName(ctx, name)
-		switch {
-		case errors.Is(err, errNoRecords):
-		case err != nil:
-			domainHasFailed = true
-		case domainHasFailed && name != asWritten, allLoopback(ips), s.mayBeWildcard(ctx, name):
-			return nil
-		default:
-			return ips
+		if errors.Is(err, errNoRecords) {
+			continue
 		}
+		if err != nil {
+			domainHasFailed = true
+			continue
+		}
+		replacesFailedDomain := domainHasFailed && name != asWritten
+		if replacesFailedDomain || allLoopback(ips) || s.mayBeWildcard(ctx, name) {
+			return nil
+		}
+		return ips
 	}
 	return nil
 }
