@@ -498,7 +498,7 @@ func (o *Options) replicaConfig() replica.Config {
 		Level:           o.overrides.MaxLevel, // feature level
 		SnapshotEntries: o.overrides.SnapshotEntries,
 		SchedulingSlack: o.scheduling.Slack, // extends timeouts while goroutines wait long for a CPU
-		IsPaced:         wire.IsBundleOfMany,
+		OnlyAcquires:    wire.OnlyAcquires,
 		Auth:            o.auth,
 		Restore:         o.Restore,
 		Platform:        o.overrides.Platform,

@@ -49,11 +49,11 @@ type auditedMachine struct {
 	auditor *auditor
 }
 
-func (m auditedMachine) Apply(entries []raft.Entry) {
+func (m auditedMachine) Apply(entries []raft.Entry) (isContended bool) {
 	for _, e := range entries {
 		m.auditor.applying(e)
 	}
-	m.StateMachine.Apply(entries)
+	return m.StateMachine.Apply(entries)
 }
 
 // An auditedHost shows the proposals of a replica to the auditors.

@@ -7,7 +7,10 @@ import "io"
 type StateMachine interface {
 	// Apply applies entries in log order. It must not retain or modify their data. It never fails: a malformed command
 	// is rejected in the same way on every replica.
-	Apply(entries []Entry)
+	//
+	// It reports whether the entries made a request wait for a lock, or released a lock that had a waiter. The Engine may use
+	// that only to decide when it replicates the next proposals.
+	Apply(entries []Entry) (isContended bool)
 
 	// TakeIDBindings returns the bindings of replica ID to disk ID that were applied since the last call. After Restore
 	// it returns all bindings. A disk ID is the random identifier of a data directory.

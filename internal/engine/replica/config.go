@@ -52,9 +52,9 @@ type Config struct {
 	// disk. It may be nil.
 	OnListen func(io.Closer)
 
-	// IsPaced reports whether a log entry bundles the commands of many clients. Its replica proposes the next when one
-	// has been applied, so the leader waits longer, to replicate the bundles of several replicas together. It may be nil.
-	IsPaced func(entry []byte) bool
+	// OnlyAcquires reports whether a log entry does nothing but request locks. While a lock is contended, the leader lets
+	// such an entry wait briefly for the holder's release, to replicate both together. It may be nil.
+	OnlyAcquires func(entry []byte) bool
 
 	// Auth has the credentials for connections with peers.
 	Auth peer.Auth

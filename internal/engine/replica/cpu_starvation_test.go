@@ -100,9 +100,9 @@ func TestTransferToAReplicaThatHasEntriesToApply(t *testing.T) {
 		applying.Add(1)
 		heir.fsm.mu.Lock()
 		seen := heir.fsm.onApplied
-		heir.fsm.onApplied = func(tags []uint64) {
+		heir.fsm.onApplied = func(tags []uint64, isContended bool) {
 			applying.Wait()
-			seen(tags)
+			seen(tags, isContended)
 		}
 		heir.fsm.mu.Unlock()
 		c.propose(c.lead, fmt.Sprint("to apply at ", c.follower))

@@ -16,9 +16,10 @@ import (
 type fsm struct {
 	machine     raft.StateMachine
 	reporter    *reporter                       // holds the logger and the user's OnFatal callback
-	onCommitted func(proposalIDs []uint64)      // called before Apply with the IDs by which proposers recognize their entries
-	onApplied   func(proposalIDs []uint64)      // called after Apply with the same IDs
 	bindDiskIDs func(map[uint64][16]byte) error // durably records each replica ID's disk ID (the ID of its data directory)
+
+	// onApplied is called after Apply with its result, and with the IDs by which proposers recognize their entries.
+	onApplied func(proposalIDs []uint64, isContended bool)
 
 	snapshotIndex func() uint64 // index of the newest snapshot, which dragonboat does not pass in
 
@@ -59,12 +60,11 @@ func (f *fsm) Update(entries []dragonboat.Entry) ([]dragonboat.Entry, error) {
 		f.entries = append(f.entries, raft.Entry{Index: e.Index, Cmd: cmd})
 		f.proposalIDs = append(f.proposalIDs, id)
 	}
-	f.onCommitted(f.proposalIDs)
-	f.machine.Apply(f.entries)
+	isContended := f.machine.Apply(f.entries)
 	if err := f.bindNewDiskIDs(); err != nil {
 		panic(err) // as fatal as a failed log write: later entries may depend on the binding
 	}
-	f.onApplied(f.proposalIDs)
+	f.onApplied(f.proposalIDs, isContended)
 	f.growth.add(last, bytes)
 	f.catchUp.advance()
 	clear(f.entries) // dragonboat reuses the command buffers

@@ -12,180 +12,159 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/pipeline"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 )
 
-// rounds notes what a gatherer has the engine do.
+// rounds records the rounds that a batcher starts.
 type rounds struct {
 	proposalBatcher
 	made [][]uint64
 }
 
-func newRounds() *rounds {
-	r := &rounds{}
-	r.propose = func(entries []raftpb.Entry) {
-		var tags []uint64
-		for _, e := range entries {
-			tags = append(tags, binary.BigEndian.Uint64(e.Cmd[1:]))
+// roundTime is how long a round takes in these tests.
+const roundTime = 400 * time.Microsecond
+
+// withRounds runs a test on simulated time, for a leader whose peers have the given round trip.
+func withRounds(t *testing.T, roundTrip time.Duration, test func(t *testing.T, r *rounds)) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &rounds{}
+		r.created = time.Now()
+		r.roundTrip = func() time.Duration { return roundTrip }
+		r.onlyAcquires = func(entry []byte) bool { return string(entry) == "acquire" }
+		r.propose = func(entries []raftpb.Entry) {
+			var ids []uint64
+			for _, e := range entries {
+				ids = append(ids, binary.BigEndian.Uint64(e.Cmd[1:]))
+			}
+			r.made = append(r.made, ids)
 		}
-		r.made = append(r.made, tags)
-	}
-	return r
+		test(t, r)
+	})
 }
 
-// ask adds proposals, each from another replica.
-func (r *rounds) ask(tags ...uint64) {
-	for _, n := range tags {
-		r.askFrom(n, n)
-	}
+// acquire and release add a proposal. The tens of its ID are its replica.
+func (r *rounds) acquire(id uint64) { r.addWith(id, "acquire") }
+func (r *rounds) release(id uint64) { r.addWith(id, "release") }
+
+func (r *rounds) addWith(id uint64, entry string) {
+	r.add(id/10, raftpb.Entry{Cmd: append(binary.BigEndian.AppendUint64([]byte{plainEncoding}, id), entry...)})
 }
 
-func (r *rounds) askFrom(replica uint64, tags ...uint64) {
-	for _, n := range tags {
-		r.add(replica, raftpb.Entry{Cmd: binary.BigEndian.AppendUint64([]byte{plainEncoding}, n)})
-	}
-}
-
-// all are the rounds so far, and last is the last one.
-func (r *rounds) all() [][]uint64 {
+// latest returns the proposals of the latest round.
+func (r *rounds) latest() []uint64 {
+	synctest.Wait()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.Clone(r.made)
+	return slices.Clone(r.made[len(r.made)-1])
 }
 
-func (r *rounds) last() []uint64 { all := r.all(); return all[len(all)-1] }
+// finish applies the latest round after some time.
+func (r *rounds) finish(after time.Duration, isContended bool) {
+	time.Sleep(after)
+	r.onApplied(r.latest(), isContended)
+}
 
-// TestProposalBatcher: a proposal that comes alone goes at once. Those that come during a round go together
-// when it is committed, in order, and no later than baseRoundWait if it never is.
-func TestProposalBatcher(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r, start := newRounds(), time.Now()
-		for n := uint64(1); n < 4; n++ {
-			r.ask(n)
-			require.Len(t, r.all(), int(n), "nothing is under way: it does not wait")
-			r.onCommitted([]uint64{n})
-		}
-		r.ask(4, 5, 6, 7)
-		r.onCommitted([]uint64{3, 5}) // others' numbers may be anything
-		require.Equal(t, [][]uint64{{1}, {2}, {3}, {4}}, r.all())
-		r.onCommitted([]uint64{4})
-		r.ask(8)
-		r.onCommitted([]uint64{5, 6})
-		require.Equal(t, []uint64{5, 6, 7}, r.last(), "a round is over with its last proposal")
-		r.onCommitted([]uint64{7})
-		require.Equal(t, []uint64{8}, r.last())
-		require.Zero(t, time.Since(start))
+// requireRoundAfter checks that the next round starts after exactly d, with the given proposals.
+func (r *rounds) requireRoundAfter(t *testing.T, d time.Duration, want ...uint64) {
+	t.Helper()
+	before := r.latest()
+	time.Sleep(d - time.Nanosecond)
+	require.Equal(t, before, r.latest(), "the round starts too early")
+	time.Sleep(time.Nanosecond)
+	require.Equal(t, want, r.latest())
+}
 
-		for n := uint64(9); n < 12; n++ { // 8 is lost, and so is each that follows it
-			asked := time.Now()
-			r.ask(n)
-			time.Sleep(baseRoundWait - 1)
-			synctest.Wait()
-			require.NotEqual(t, []uint64{n}, r.last())
-			time.Sleep(time.Nanosecond)
-			synctest.Wait()
-			require.Equal(t, []uint64{n}, r.last())
-			require.Equal(t, baseRoundWait, time.Since(asked))
+func TestLoneProposerNeverWaits(t *testing.T) {
+	withRounds(t, 0, func(t *testing.T, r *rounds) {
+		for id := uint64(10); id < 14; id++ {
+			r.acquire(id)
+			require.Equal(t, []uint64{id}, r.latest())
+			r.finish(roundTime, false)
 		}
-		r.onCommitted([]uint64{8}) // late
-		r.ask(12)
-		r.onCommitted([]uint64{11})
-		require.Equal(t, []uint64{12}, r.last())
-		r.onCommitted([]uint64{12})
-		time.Sleep(2 * baseRoundWait)
-		synctest.Wait()
-		require.Zero(t, r.roundLastID)
-		require.Empty(t, r.pending)
 	})
 }
 
-// TestProposalBatcherWaitsForMoreProposals: after a round of several proposals the next one begins with as many, or
-// after the time of the last one, maxUnpacedBatchDelay at most. After a round of one, nobody waits.
-func TestProposalBatcherWaitsForMoreProposals(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const long = 400 * time.Microsecond
-		r := newRounds()
-		sleep := func(d time.Duration) {
-			time.Sleep(d)
-			synctest.Wait()
-		}
-		r.ask(1)
-		sleep(long)
-		r.onCommitted([]uint64{1})
-		r.ask(2)
-		require.Equal(t, []uint64{2}, r.last(), "alone")
-		r.ask(3)
-		sleep(long)
-		r.onCommitted([]uint64{2})
-		require.Equal(t, []uint64{2}, r.last(), "who proposed 2 may come again")
-		r.ask(4)
-		require.Equal(t, []uint64{3, 4}, r.last(), "all are there")
-		sleep(long)
-		r.onCommitted([]uint64{3, 4})
-		r.ask(5)
-		sleep(long - 1)
-		require.Equal(t, []uint64{3, 4}, r.last())
-		sleep(1)
-		require.Equal(t, []uint64{5}, r.last(), "the other one stays away")
-		sleep(long)
-		r.onCommitted([]uint64{5})
-		r.ask(6)
-		r.ask(7)
-		require.Equal(t, []uint64{6, 7}, r.last(), "two that took turns go together")
-		sleep(long)
-		r.onCommitted([]uint64{6, 7})
-		sleep(long)
-		r.ask(8)
-		require.Equal(t, []uint64{8}, r.last(), "it comes after the time for company")
-		sleep(long)
-		r.onCommitted([]uint64{8})
-		r.ask(9)
-		sleep(long - 1)
-		require.Equal(t, []uint64{8}, r.last(), "the other one is waited for once more")
-		sleep(1)
-		require.Equal(t, []uint64{9}, r.last())
-		sleep(long)
-		r.onCommitted([]uint64{9})
-		r.ask(10)
-		require.Equal(t, []uint64{10}, r.last(), "alone again")
-		r.ask(11)
-		sleep(baseRoundWait - 1)
-		r.onCommitted([]uint64{10})
-		sleep(maxUnpacedBatchDelay - time.Microsecond)
-		require.Equal(t, []uint64{10}, r.last())
-		sleep(time.Microsecond)
-		require.Equal(t, []uint64{11}, r.last(), "after a round that was slow")
-	})
-}
-
-// Replica 1 has two proposals in one round, and only one in the next.
 func TestRoundStartsOnceItsProposersHaveReturned(t *testing.T) {
-	for _, isPaced := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			r := newRounds()
-			r.isPaced = func([]byte) bool { return isPaced }
-			commit := func() {
-				time.Sleep(400 * time.Microsecond)
-				r.onCommitted(r.last())
-			}
-			r.askFrom(1, 10, 11, 12)
-			r.askFrom(2, 20)
-			commit()
-			r.askFrom(1, 13)
-			require.Equal(t, []uint64{11, 12, 20, 13}, r.last())
+	withRounds(t, 0, func(t *testing.T, r *rounds) {
+		r.acquire(10)
+		r.acquire(20)
+		r.acquire(21)
+		r.finish(roundTime, false)
+		require.Equal(t, []uint64{10}, r.latest())
+		r.release(11)
+		require.Equal(t, []uint64{20, 21, 11}, r.latest())
 
-			r.askFrom(2, 21)
-			commit()
-			r.askFrom(1, 14)
-			require.NotContains(t, r.last(), uint64(14), "a proposal from before the commit is no return")
-			r.askFrom(2, 22)
-			if isPaced {
-				require.NotContains(t, r.last(), uint64(22), "paced proposers get the time for a second proposal")
-				return
-			}
-			require.Equal(t, []uint64{21, 14, 22}, r.last())
+		r.release(22)
+		r.release(12)
+		r.onApplied([]uint64{10, 20, 21}, false)
+		require.Equal(t, []uint64{20, 21, 11}, r.latest(), "a round ends with its last proposal")
+		r.finish(roundTime, false)
+		require.Equal(t, []uint64{22, 12}, r.latest(), "a follower may apply a round before the leader does")
+	})
+}
+
+func TestRoundWaitsForAMissingProposerOnlyOnce(t *testing.T) {
+	for took, wait := range map[time.Duration]time.Duration{roundTime: roundTime, 5 * time.Millisecond: maxProposerWait} {
+		withRounds(t, 0, func(t *testing.T, r *rounds) {
+			r.acquire(10)
+			r.finish(took, false)
+			r.acquire(20)
+			r.requireRoundAfter(t, wait, 20)
+			r.finish(took, false)
+			r.release(21)
+			require.Equal(t, []uint64{21}, r.latest())
 		})
 	}
+}
+
+func TestLostRoundDelaysTheNextOnlyBriefly(t *testing.T) {
+	for roundTrip, wait := range map[time.Duration]time.Duration{time.Millisecond: maxRoundWait, 10 * time.Millisecond: pipeline.MinInterval} {
+		withRounds(t, roundTrip, func(t *testing.T, r *rounds) {
+			r.acquire(10)
+			r.acquire(11)
+			r.requireRoundAfter(t, wait, 11)
+			r.acquire(12)
+			r.onApplied([]uint64{10}, true) // late
+			r.requireRoundAfter(t, wait, 12)
+			time.Sleep(wait)
+			r.acquire(13)
+			require.Equal(t, []uint64{13}, r.latest())
+		})
+	}
+}
+
+// After a hand-off, the former holder asks again, and the new holder releases. Their proposals may arrive in either order.
+func TestHandOffTakesOneRound(t *testing.T) {
+	for _, took := range []time.Duration{roundTime, 10 * time.Millisecond /* a slow disk */} {
+		withRounds(t, 0, func(t *testing.T, r *rounds) {
+			r.release(10)
+			r.finish(took, true)
+			r.acquire(11)
+			r.release(20)
+			require.Equal(t, []uint64{11, 20}, r.latest())
+
+			r.finish(took, true)
+			r.release(30)
+			require.Equal(t, []uint64{30}, r.latest(), "the former holder may never ask again")
+			r.acquire(21)
+			r.finish(took, true)
+			r.release(40)
+			require.Equal(t, []uint64{21, 40}, r.latest())
+		})
+	}
+}
+
+func TestHolderThatKeepsItsLockDelaysOneRound(t *testing.T) {
+	withRounds(t, 0, func(t *testing.T, r *rounds) {
+		r.acquire(10)
+		r.finish(roundTime, true)
+		r.acquire(11)
+		r.requireRoundAfter(t, roundTime, 11)
+		r.finish(roundTime, false)
+		r.acquire(12)
+		require.Equal(t, []uint64{12}, r.latest())
+	})
 }
 
 // TestReplicaGathers: proposals of all replicas at once are all in the log, however often the

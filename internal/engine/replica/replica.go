@@ -144,8 +144,11 @@ func newReplica(cfg Config, dir *datadir.Dir, machines []raft.StateMachine, ev r
 		s := &shard{r: r, id: shardIDOf(i)}
 		s.leader.Store(&leadership{})
 		s.reads = newReadQueue(len(machines), s.readIndex, s.readOverdue)
-		s.batcher.propose, s.batcher.isPaced = s.proposeBatch, cfg.IsPaced
-		s.fsm = &fsm{machine: machines[i], reporter: r.reporter, onCommitted: s.batcher.onCommitted, onApplied: r.forwarder.notifyApplied, bindDiskIDs: r.bindDiskIDs,
+		s.batcher = proposalBatcher{
+			propose: s.proposeBatch, onlyAcquires: cfg.OnlyAcquires, created: time.Now(),
+			roundTrip: func() time.Duration { return r.peers.LongestRoundTrip() }, // r.peers is set later
+		}
+		s.fsm = &fsm{machine: machines[i], reporter: r.reporter, onApplied: s.onApplied, bindDiskIDs: r.bindDiskIDs,
 			catchUp: &r.catchUp, guard: r.guard, snapshotIndex: s.SnapshotIndex, growth: logGrowth{snapshotBytes: snapshotBytes(cfg, s.id), snapshotEntries: snapshotEntries(cfg, s.id), wake: r.logGrew}}
 		r.shards = append(r.shards, s)
 	}

@@ -84,6 +84,12 @@ func (s *shard) Propose(ctx context.Context, entry []byte) error {
 	return r.awaitApplied(ctx, applied, nil /* sendFailed */, func() error { return raft.ErrOutcomeUnknown } /* timeoutErr */)
 }
 
+// onApplied ends the batcher's round before it wakes the proposers, whose next proposals belong to the next round.
+func (s *shard) onApplied(proposalIDs []uint64, isContended bool) {
+	s.batcher.onApplied(proposalIDs, isContended)
+	s.r.forwarder.notifyApplied(proposalIDs)
+}
+
 // barrierTimeout returns the timeout of a ReadIndex request. It allows for a follower's round trip to the leader and
 // the leader's round trip to a quorum. The timeout grows with the measured round-trip time, up to eight election
 // timeouts. There is no backoff after a read times out, because most such reads were lost, and their retries should not

@@ -58,9 +58,18 @@ func (w *Window) Sent(now time.Duration) {
 	w.lastSent = now
 }
 
+// IsLong reports whether the path is long enough for several proposals to be in the network at once.
+func (w *Window) IsLong() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.isLongLocked()
+}
+
+func (w *Window) isLongLocked() bool { return w.roundTrip >= 2*MinInterval }
+
 // Due reports whether the path is long enough, and the last proposal old enough, for another beside those in flight.
 func (w *Window) Due(now time.Duration, inFlight int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.roundTrip >= 2*MinInterval && inFlight < MaxInFlight && now-w.lastSent >= max(MinInterval, w.roundTrip/intervalsPerRoundTrip)
+	return w.isLongLocked() && inFlight < MaxInFlight && now-w.lastSent >= max(MinInterval, w.roundTrip/intervalsPerRoundTrip)
 }

@@ -96,6 +96,7 @@ func (f *FSM) grantOrEnqueueAll(e *Effect, at int64, c *wire.Command) {
 	for _, p := range parts {
 		if !p.Holds() {
 			f.recallCachedLock(p.Queue())
+			f.isContended = true
 			f.emit(Effect{Kind: Queued, Session: p.Session, RequestSeq: p.Seq, Name: p.Queue().Name})
 		}
 	}

@@ -54,6 +54,7 @@ type FSM struct {
 
 	hasWatchers bool       // also emit the effects that only watchers need; does not affect the state
 	wins        recentWins // does not affect the state
+	isContended bool       // see TakeContention; does not affect the state
 	inFastTier  bool       // this FSM runs in memory for one slot of the fast tier, not for a Raft group: see InitSlot
 	maxLevel    byte       // highest version that this build supports
 	haltLevel   byte       // the unsupported version that stopped this FSM permanently, or 0
@@ -88,6 +89,13 @@ func (f *FSM) ApplyAll(cmd []byte, onEffects func([]Effect)) {
 		}
 	}
 	clear(f.unbundled)
+}
+
+// TakeContention reports whether a request has had to wait since the last call, or has left a lock that others wait for.
+func (f *FSM) TakeContention() bool {
+	isContended := f.isContended
+	f.isContended = false
+	return isContended
 }
 
 // Apply applies one entry and returns its effects, which are valid until the next call. A malformed entry has no
@@ -349,6 +357,7 @@ func (f *FSM) grantOrEnqueue(e *Effect, at int64, c *wire.Command) {
 		}
 		f.table.enqueue(q, claim)
 		f.recallCachedLock(q)
+		f.isContended = true
 		e.Kind, e.Name = Queued, q.Name
 	}
 }
@@ -473,6 +482,7 @@ func (f *FSM) removeRequest(c *queue.Claim, holdKind Kind, cause Cause, note str
 		}
 		f.table.leave(p)
 		f.emit(e)
+		f.isContended = f.isContended || q.Waiting() > 0
 		queues = append(queues, q)
 	}
 	f.table.removeFromSession(c)

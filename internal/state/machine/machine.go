@@ -50,7 +50,7 @@ func (m *Machine) OnApply(f func(effects []lockfsm.Effect)) { m.onEffects = f }
 func (m *Machine) OnRestore(f func()) { m.onRestore = f }
 
 // Apply implements raft.StateMachine.
-func (m *Machine) Apply(entries []raft.Entry) {
+func (m *Machine) Apply(entries []raft.Entry) (isContended bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	defer m.stopwatch.stop(m.stopwatch.start())
@@ -58,6 +58,7 @@ func (m *Machine) Apply(entries []raft.Entry) {
 		m.applied = e.Index
 		m.fsm.ApplyAll(e.Cmd, m.dispatch)
 	}
+	return m.fsm.TakeContention()
 }
 
 // ApplyDecoded is like Apply for an entry that was never encoded, because it was proposed in this process and the

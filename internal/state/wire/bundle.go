@@ -31,15 +31,6 @@ func IsBundle(b []byte) bool {
 	return len(b) >= 2 && b[0] >= BundleVersion && b[1] == codeFixarray|bundleArity
 }
 
-// IsBundleOfMany reports whether a log entry bundles more than the two batches that one client has in flight.
-func IsBundleOfMany(b []byte) bool {
-	if !IsBundle(b) {
-		return false
-	}
-	r := reader{buf: b[2:]}
-	return r.arrayLen(MaxBundle, "bundle") > 2
-}
-
 // Unbundle appends the entries of bundle b to list, or b itself if it is not a bundle. The results alias b. A malformed
 // bundle appends nothing.
 func Unbundle(list [][]byte, b []byte) [][]byte {

@@ -312,13 +312,7 @@ func DecodeEntry(b []byte, e *Entry) error {
 		return malformed("entry version 0")
 	}
 	r := reader{buf: b[1:]}
-	r.array(entryArity, "entry")
-	e.Replica = r.uint()
-	e.Epoch = r.uint()
-	e.Renewal = r.uint()
-	e.Batch = r.uint()
-	e.At = r.int()
-	n := r.arrayLen(MaxCommands, "commands")
+	n := r.entryHeader(e)
 	for i := 0; i < n && r.err == nil; i++ {
 		commands = append(commands, Command{})
 		r.command(&commands[i], b[0])
@@ -331,6 +325,17 @@ func DecodeEntry(b []byte, e *Entry) error {
 		r.fail("no proposer")
 	}
 	return r.err
+}
+
+// entryHeader reads the fields that precede an entry's commands into e, and returns the number of commands.
+func (r *reader) entryHeader(e *Entry) (commands int) {
+	r.array(entryArity, "entry")
+	e.Replica = r.uint()
+	e.Epoch = r.uint()
+	e.Renewal = r.uint()
+	e.Batch = r.uint()
+	e.At = r.int()
+	return r.arrayLen(MaxCommands, "commands")
 }
 
 func (r *reader) command(c *Command, version byte) {

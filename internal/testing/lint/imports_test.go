@@ -43,7 +43,7 @@ var mayImport = map[string][]string{
 	"internal/engine/datadir":   {"internal/engine/peer", "internal/engine/raft", "internal/engine/raftlog", "internal/engine/writelock", "internal/pkg/errs", "internal/pkg/hostport"},
 	"internal/engine/join":      {"internal/engine/datadir", "internal/engine/peer", "internal/engine/raft", "internal/pkg/hostport"},
 	"internal/engine/filter":    {"internal/engine/raft"},
-	"internal/engine/replica":   {"internal/pkg/proc", "internal/engine/...", "internal/pkg/backoff", "internal/pkg/errs", "internal/pkg/hostport", "internal/pkg/logqueue"},
+	"internal/engine/replica":   {"internal/pkg/proc", "internal/engine/...", "internal/pkg/backoff", "internal/pkg/errs", "internal/pkg/hostport", "internal/pkg/logqueue", "internal/pkg/pipeline"},
 
 	// The roles of a node.
 	"internal/protocol":          role("internal/link"),
