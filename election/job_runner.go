@@ -40,7 +40,7 @@ type jobRunner struct {
 	lastSuccess time.Time // of any process, at the last read of the record
 }
 
-// loop takes the job's lock whenever something is to do. So it also queues behind another process's run, and learns of its end.
+// loop does the job's work after each planned time.
 func (r *jobRunner) loop(ctx context.Context) error {
 	schedule := r.planner.Schedule
 	r.began = r.env.LeaseClock()
@@ -49,21 +49,15 @@ func (r *jobRunner) loop(ctx context.Context) error {
 	if err := impl(r.node).AwaitClockLead(ctx); err != nil {
 		return err
 	}
+	if r.planner.AtLeastOnce {
+		// A handover goes by the age of sessions. One that opens at its first use would make an old process look new.
+		impl(r.node).SessionManager().PublishOwner()
+	}
 	for {
 		var next int64
-		err := r.retry(ctx, func() error {
-			for {
-				next = schedule.Next(r.now()) // before the plan, so that no run falls between the two
-				r.showNextRun(next)
-				plan, err := r.plan(ctx)
-				isIdle := plan == (cron.Plan{}) && !r.losses.hasNews()
-				if err != nil || isIdle {
-					return err
-				}
-				if err := r.withLock(ctx); err != nil {
-					return err
-				}
-			}
+		err := r.retry(ctx, func() (err error) {
+			next, err = r.workUntilIdle(ctx)
+			return err
 		})
 		if errors.Is(err, quorumlock.ErrTooManyJobs) && r.planner.WasRegistered() {
 			// The job's record was forgotten or lost. An error would end Cron in every process at once.
@@ -75,6 +69,30 @@ func (r *jobRunner) loop(ctx context.Context) error {
 		}
 		if err := r.sleepUntil(ctx, next); err != nil {
 			return err
+		}
+	}
+}
+
+// workUntilIdle takes the job's lock while something is to do, unless enough other processes wait for it. So it also lasts
+// until the end of another process's run. It returns the next planned time.
+func (r *jobRunner) workUntilIdle(ctx context.Context) (next int64, err error) {
+	queue := newJobQueue(r.node, r.name, r.planner.AtLeastOnce)
+	for {
+		next = r.planner.Schedule.Next(r.now()) // before the plan, so that no run falls between the two
+		r.showNextRun(next)
+		plan, err := r.plan(ctx)
+		isIdle := plan == (cron.Plan{}) && !r.losses.hasNews()
+		if err != nil || isIdle {
+			return next, err
+		}
+		if r.losses.hasNews() || queue.shouldJoin(ctx, &plan) {
+			err = r.withLock(ctx)
+			queue.hasHeldLock = true
+		} else {
+			err = r.sleepAtMostUntil(ctx, r.env.Jitter.Around(queue.nextCheck()), next)
+		}
+		if err != nil {
+			return next, err
 		}
 	}
 }
@@ -282,6 +300,14 @@ func (r *jobRunner) sleepUntil(ctx context.Context, planned int64) error {
 		unit = min(unit, deadline/10)
 	}
 	return r.sleep(ctx, r.env.Jitter.Around(unit)-unit/2)
+}
+
+// sleepAtMostUntil waits for d, or for the next planned time if there is one before then.
+func (r *jobRunner) sleepAtMostUntil(ctx context.Context, d time.Duration, next int64) error {
+	if next != 0 && next-r.now() < d.Milliseconds() {
+		return r.sleepUntil(ctx, next)
+	}
+	return r.sleep(ctx, d)
 }
 
 // sleep returns an error as soon as ctx ends or the node stops.
