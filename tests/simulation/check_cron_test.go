@@ -88,6 +88,15 @@ func (k *checker) cronRunsAreMadeUp() {
 	}
 }
 
+// cronCallsKeepPlanning: no process drops out of a job. The other checks miss that, as long as another process runs the job.
+func (k *checker) cronCallsKeepPlanning() {
+	for _, j := range k.CronJobs {
+		if len(j.Stuck) > 0 {
+			k.report("%s: no longer planned by %v", j.Name, j.Stuck)
+		}
+	}
+}
+
 // predatesJob reports whether r is of one run before its process called election.Cron, in a young cluster that has not run the job.
 // The job may be new then, so that process leaves the run to the older ones.
 func (k *checker) predatesJob(j *CronJob, r CronReport) bool {

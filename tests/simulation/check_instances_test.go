@@ -12,6 +12,7 @@ var instanceChecks = []namedCheck{
 	{"ticks", (*checker).ticksOnce},
 	{"cron runs are exclusive", (*checker).cronRunsAreExclusive},
 	{"cron runs are made up", (*checker).cronRunsAreMadeUp},
+	{"cron calls keep planning", (*checker).cronCallsKeepPlanning},
 	{"cron misses are reported", (*checker).cronMissesAreReported},
 	{"cron limits hold", (*checker).cronLimitsHold},
 	{"cron shutdowns are no deaths", (*checker).cronShutdownsAreNoDeaths},

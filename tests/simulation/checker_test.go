@@ -359,6 +359,11 @@ var badHistories = []struct {
 		j.AtLeastOnce, j.Reports = true, []CronReport{{At: at(70), First: at(60), Last: at(60)}}
 		return func() { j.AtLeastOnce = false }
 	}},
+	{"cron calls keep planning", "a process drops out", func(s sketch) func() {
+		j := s.cronJob(20, 40, 60)
+		j.Stuck = []string{string(kindClient)}
+		return func() { j.Stuck = nil }
+	}},
 	{"cron limits hold", "too many attempts", func(s sketch) func() {
 		j := s.cronJob(20, 40, 40, 60)
 		j.AtLeastOnce, j.MaxAttempts = true, 1

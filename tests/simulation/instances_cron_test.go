@@ -25,6 +25,9 @@ type CronJob struct {
 	Final        moment // the last run that was due when the events had ended
 	Attempts     []*CronAttempt
 	Reports      []CronReport
+	Stuck        []string // the lives whose call of election.Cron has neither planned nor returned after the events
+
+	calls []*cronCaller // of election.Cron, until they return
 }
 
 // A CronAttempt is a call of a job's function, which relied on the lock from From until Until.
@@ -65,6 +68,16 @@ func (j *CronJob) isFinished() bool {
 	})
 }
 
+// silentSince returns the running lives whose call of election.Cron has not asked its schedule since a moment.
+func (j *CronJob) silentSince(m moment) (lives []string) {
+	for _, c := range j.calls {
+		if c.askedAt < m && c.life.Ended == 0 && c.life.ctx.Err() == nil {
+			lives = append(lives, c.life.Name)
+		}
+	}
+	return lives
+}
+
 // planCronJobs gives each promise a job that runs throughout, and one whose only run falls into an event.
 func (w *fleet) planCronJobs() {
 	d := newDice(w.Seed, "cron")
@@ -95,18 +108,26 @@ func (w *fleet) awaitCronJobs() {
 		}
 	}
 	start := w.now()
-	isAwaited := func(j *CronJob) bool { return !j.isFinished() && w.now() < max(start, j.DelayedUntil)+3*time.Minute }
+	isAwaited := func(j *CronJob) bool {
+		isPending := !j.isFinished() || len(j.silentSince(start)) > 0
+		return isPending && w.now() < max(start, j.DelayedUntil)+3*time.Minute
+	}
 	w.await(time.Hour+3*time.Minute, func() (done bool) {
 		w.note(func() {
 			done = !slices.ContainsFunc(w.history.CronJobs, isAwaited)
 		})
 		return done
 	})
+	w.note(func() {
+		for _, j := range w.history.CronJobs {
+			j.Stuck = j.silentSince(start)
+		}
+	})
 }
 
 func (w *fleet) startCronJobs(l *life) {
 	for _, j := range w.history.CronJobs {
-		c := &cronCaller{w.newWorker(l, newDice(w.Seed, l.Name+j.Name)), j, w.now()}
+		c := &cronCaller{worker: w.newWorker(l, newDice(w.Seed, l.Name+j.Name)), job: j, began: w.now()}
 		if j.IsNotAwaited {
 			w.background.Go(func() { c.call(w.ctx) })
 		} else {
@@ -118,8 +139,9 @@ func (w *fleet) startCronJobs(l *life) {
 // A cronCaller is the schedule, the function and the log handler of one call of election.Cron.
 type cronCaller struct {
 	*worker
-	job   *CronJob
-	began moment
+	job     *CronJob
+	began   moment
+	askedAt moment // of the latest call of Next
 }
 
 func (c *cronCaller) call(ctx context.Context) {
@@ -130,13 +152,18 @@ func (c *cronCaller) call(ctx context.Context) {
 	if c.job.MaxAttempts > 0 {
 		opts = append(opts, election.MaxAttempts(c.job.MaxAttempts), election.StartingDeadline(c.job.Deadline), election.Drain(c.Election/2))
 	}
+	c.note(func() { c.job.calls = append(c.job.calls, c) })
 	err := election.Cron(ctx, c.life.node, c.job.Name, c, c.attempt, opts...)
+	c.note(func() {
+		c.job.calls = slices.DeleteFunc(c.job.calls, func(other *cronCaller) bool { return other == c })
+	})
 	if err != nil && c.life.ctx.Err() == nil && read(c.world, &c.life.Ended) == 0 {
 		c.surprise("%s: election.Cron has returned %v", c.life.Name, err)
 	}
 }
 
 func (c *cronCaller) Next(t time.Time) time.Time {
+	c.note(func() { c.askedAt = c.now() })
 	if i, _ := slices.BinarySearch(c.job.Planned, t.Sub(c.start)+1); i < len(c.job.Planned) {
 		return c.start.Add(c.job.Planned[i])
 	}
