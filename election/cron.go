@@ -81,6 +81,7 @@ func Cron(ctx context.Context, node *quorumlock.Node, name string, schedule Sche
 
 	planner := cron.Planner{Schedule: checked, AtLeastOnce: c.atLeastOnce, Deadline: valueOf(c.startingDeadline), MaxAttempts: valueOf(c.maxAttempts)}
 	r := &jobRunner{node: node, env: m.Env, name: name, job: job, log: log, planner: planner, drain: valueOf(c.drain)}
+	r.queue = newJobQueue(node, name, c.atLeastOnce)
 	r.stale = staleWarning{node: node, name: name}
 	defer r.stale.clear()
 	if err := r.loop(ctx); err != nil {

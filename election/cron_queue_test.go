@@ -2,7 +2,9 @@ package election_test
 
 import (
 	"context"
+	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -54,7 +56,7 @@ func usersOfLock(t *testing.T, pods []*quorumlock.Node) []*quorumlock.Node {
 }
 
 // Each command may be a log entry of its own.
-func TestRunOnThirtyPodsCostsAtMostTwiceAsMuchAsOnThree(t *testing.T) {
+func TestRunOnThirtyPodsCostsLittleMoreThanOnThree(t *testing.T) {
 	testenv.SkipSlow(t)
 	const runs = 30
 	for name, opt := range map[string]election.Option{"default": nil, "AtLeastOnce": election.AtLeastOnce()} {
@@ -83,7 +85,7 @@ func TestRunOnThirtyPodsCostsAtMostTwiceAsMuchAsOnThree(t *testing.T) {
 			})
 		}
 		require.Positive(t, commands[3])
-		require.LessOrEqual(t, commands[30]/commands[3], 2.0, "%s: %v", name, commands)
+		require.LessOrEqual(t, commands[30]/commands[3], 1.5, "%s: %v", name, commands)
 	}
 }
 
@@ -148,5 +150,73 @@ func TestStoppingPodFindsTheNewestAmongMany(t *testing.T) {
 		others := slices.DeleteFunc(slices.Clone(pods), func(n *quorumlock.Node) bool { return n == first })
 		require.Len(t, j.all(), 3)
 		require.Same(t, others[len(others)-1], j.all()[2].node)
+	})
+}
+
+func TestNewestPodWaitsAfterANewerOneHasStopped(t *testing.T) {
+	withPods(t, 12, func(t *testing.T, j *cronJob, pods []*quorumlock.Node) {
+		j.work = takes(20 * time.Second)
+		defer j.start(eachMinute, election.AtLeastOnce(), pods[:11]...)()
+		stopNewest := j.start(eachMinute, election.AtLeastOnce(), pods[11])
+		advanceTo(170)
+		stopNewest()
+		for _, run := range []int{180, 240, 300} {
+			advanceTo(run + 5)
+			require.Contains(t, usersOfLock(t, pods), pods[10])
+		}
+	})
+}
+
+func TestRunsThatOverrunStaySpread(t *testing.T) {
+	testenv.SkipSlow(t)
+	withPods(t, 12, func(t *testing.T, j *cronJob, pods []*quorumlock.Node) {
+		j.work = func(ctx context.Context, a attempt) error {
+			if a.planned < 60 { // no pod waits at first
+				return nil
+			}
+			return takes(25*time.Second)(ctx, a)
+		}
+		defer j.start(election.Every(20*time.Second), nil, pods...)()
+		advanceTo(600)
+		require.Len(t, nodesOf(j.all()[2:]), len(pods))
+	})
+}
+
+// A scale-down stops the running pod and both waiters, just after the next run has become due.
+func TestDueRunMeetsItsDeadlineAfterAllWaitersHaveStopped(t *testing.T) {
+	withPods(t, 4, func(t *testing.T, j *cronJob, pods []*quorumlock.Node) {
+		j.work = takes(time.Hour)
+		stops := make(map[*quorumlock.Node]func())
+		for _, n := range pods {
+			stops[n] = j.start(eachMinute, election.StartingDeadline(3*time.Second), n)
+			defer stops[n]()
+		}
+		advanceTo(110)
+		running := j.all()[0].node
+		waiters := slices.DeleteFunc(usersOfLock(t, pods), func(n *quorumlock.Node) bool { return n == running })
+		require.Len(t, waiters, 2)
+		advanceTo(121)
+		for _, n := range append(waiters, running) {
+			stops[n]()
+		}
+		advanceTo(140)
+		require.Equal(t, []int{60, 120}, j.planned())
+	})
+}
+
+func TestPodsThatDoNotWaitDoNotLogARunThatIsGivenUp(t *testing.T) {
+	withPods(t, 12, func(t *testing.T, j *cronJob, pods []*quorumlock.Node) {
+		j.work = afterFirstRun(func(ctx context.Context, a attempt) error {
+			return errors.Join(takes(2*time.Second)(ctx, a), errDown)
+		})
+		j.opts = []election.Option{election.MaxAttempts(1)}
+		defer j.start(eachMinute, election.AtLeastOnce(), pods...)()
+		advanceTo(61)
+		users := len(usersOfLock(t, pods))
+		advanceTo(80)
+		require.Equal(t, users, strings.Count(j.logged(), "run given up"))
+		for _, n := range pods {
+			require.NotZero(t, statsOf(n).LastFailure)
+		}
 	})
 }

@@ -16,14 +16,15 @@ import (
 const jobStandbys = 2
 
 // A jobQueue decides whether this process waits for a job's lock. A wrong decision costs only time or log entries.
-// A jobQueue lasts from one planned time until the job is idle again.
 type jobQueue struct {
 	node        *quorumlock.Node
 	lock        string
 	atLeastOnce bool
 
-	hasHeldLock bool // since the last call of nextCheck
-	checks      backoff.Exponential
+	hasHeldLock  bool // since the last call of nextCheck
+	hasDeclined  bool // since the job was last idle
+	hasSeenNewer bool // a process that started later has waited for the lock, in any run
+	checks       backoff.Exponential
 }
 
 func newJobQueue(node *quorumlock.Node, job string, atLeastOnce bool) *jobQueue {
@@ -33,11 +34,19 @@ func newJobQueue(node *quorumlock.Node, job string, atLeastOnce bool) *jobQueue 
 	}
 }
 
+// reset is called when the job has been idle.
+func (q *jobQueue) reset() {
+	q.hasHeldLock = false
+	q.hasDeclined = false
+	q.checks.Reset()
+}
+
 // shouldJoin reports whether this process is needed to carry out a plan. It writes no log entry.
 func (q *jobQueue) shouldJoin(ctx context.Context, plan *cron.Plan) bool {
-	isFirstToRun := plan.Claim != 0 && plan.Abandoned.Run == 0
-	mustRegister := plan.Registration != cron.Registration{} // the waiters may have another schedule
-	if isFirstToRun || mustRegister {
+	// The waiters may stop, or have another schedule, and a run must not be late because of that.
+	isRunDue := plan.Claim != 0
+	mustRegister := plan.Registration != cron.Registration{}
+	if isRunDue || mustRegister {
 		return true
 	}
 	lock, err := q.node.Describe(ctx, q.lock)
@@ -49,19 +58,28 @@ func (q *jobQueue) shouldJoin(ctx context.Context, plan *cron.Plan) bool {
 		wanted--
 	}
 	// A process that stops hands its retry to the newest process, which must therefore wait.
-	return len(lock.Waiters) < wanted || q.atLeastOnce && q.mayBeNewest(lock.Waiters)
+	waitsAsNewest := q.atLeastOnce && q.mayBeNewest(lock.Waiters)
+	return waitsAsNewest || len(lock.Waiters) < wanted
 }
 
 // mayBeNewest reports whether no waiter is known to have started after this process. Instances and other clients are numbered
 // in the order in which they start. A replica's ID says nothing about its age, but there are only a few replicas.
 func (q *jobQueue) mayBeNewest(waiters []quorumlock.Waiter) bool {
 	self := impl(q.node).SessionManager().ID().Replica
-	isNewer := func(w quorumlock.Waiter) bool { return w.Replica > self }
-	return !sessions.IsClient(self) || !slices.ContainsFunc(waiters, isNewer)
+	if !sessions.IsClient(self) {
+		return true
+	}
+	if slices.ContainsFunc(waiters, func(w quorumlock.Waiter) bool { return w.Replica > self }) {
+		q.hasSeenNewer = true
+		return false
+	}
+	// The newer process of an earlier run is probably about to join, so give it the time of one check.
+	return !q.hasSeenNewer || q.hasDeclined
 }
 
 // nextCheck returns after what time a process that has not joined plans again.
 func (q *jobQueue) nextCheck() time.Duration {
 	q.hasHeldLock = false
+	q.hasDeclined = true
 	return q.checks.Next()
 }

@@ -28,6 +28,7 @@ type jobRunner struct {
 	log     *slog.Logger
 	planner cron.Planner
 	drain   time.Duration
+	queue   *jobQueue
 
 	began       time.Duration // by the lease clock
 	lastFailure cron.Attempt  // the last attempt that this process has reported as failed
@@ -76,7 +77,7 @@ func (r *jobRunner) loop(ctx context.Context) error {
 // workUntilIdle takes the job's lock while something is to do, unless enough other processes wait for it. So it also lasts
 // until the end of another process's run. It returns the next planned time.
 func (r *jobRunner) workUntilIdle(ctx context.Context) (next int64, err error) {
-	queue := newJobQueue(r.node, r.name, r.planner.AtLeastOnce)
+	r.queue.reset()
 	for {
 		next = r.planner.Schedule.Next(r.now()) // before the plan, so that no run falls between the two
 		r.showNextRun(next)
@@ -85,11 +86,12 @@ func (r *jobRunner) workUntilIdle(ctx context.Context) (next int64, err error) {
 		if err != nil || isIdle {
 			return next, err
 		}
-		if r.losses.hasNews() || queue.shouldJoin(ctx, &plan) {
+		if r.losses.hasNews() || r.queue.shouldJoin(ctx, &plan) {
 			err = r.withLock(ctx)
-			queue.hasHeldLock = true
+			r.queue.hasHeldLock = true
 		} else {
-			err = r.sleepAtMostUntil(ctx, r.env.Jitter.Around(queue.nextCheck()), next)
+			r.pendingRun = 0 // the waiters log it if the run is given up
+			err = r.sleepAtMostUntil(ctx, r.env.Jitter.Around(r.queue.nextCheck()), next)
 		}
 		if err != nil {
 			return next, err
