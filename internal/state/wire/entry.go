@@ -313,6 +313,7 @@ func DecodeEntry(b []byte, e *Entry) error {
 	}
 	r := reader{buf: b[1:]}
 	n := r.entryHeader(e)
+	commands = slices.Grow(commands, n)
 	for i := 0; i < n && r.err == nil; i++ {
 		commands = append(commands, Command{})
 		r.command(&commands[i], b[0])
