@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,11 +17,12 @@ import (
 // A bench is one run: all jobs on all systems, on this machine.
 type bench struct {
 	plan     plan
-	dir      string   // for all data, thrown away
-	systems  []string // to be measured, in the order of their turns
-	jobs     []string // to be run; empty for all
-	profiles string   // directory for processor profiles; empty for none
-	baseline string   // the benchmark of an earlier release, for the job instances; empty for none
+	dir      string    // for all data, thrown away
+	systems  []string  // to be measured, in the order of their turns
+	jobs     []string  // to be run; empty for all
+	profiles string    // directory for processor profiles; empty for none
+	baseline *baseline // nil for none
+	program  string    // that launch starts; empty for this one
 	built    built
 	progress io.Writer
 
@@ -63,8 +65,9 @@ var jobs = []job{
 	{listingJob, (*bench).listing, false, "time to read all locks page by page"},
 	{processesJob, (*bench).processes, false, "cost of an idle replica and of a lock; failover after the leader or a holder is killed"},
 	{slotsJob, (*bench).slots, false, "idle cost and memory of the fast tier; the pause when a slot's owner shuts down"},
-	{instancesJob, (*bench).instances, false, "callers in five processes with Discover, with Peers, and with one Redis; the cost of an idle instance"},
+	{instancesJob, (*bench).instances, false, "callers in five processes with Discover, with Peers, and with one Redis; hand-offs among them; the cost of an idle instance"},
 	{spreadJob, (*bench).spreadKeys, false, "election.Spread beside one Run for each key, on 3 and 30 pods: log entries, idle cost, memory and pauses; runs only if -job names it"},
+	{cronJob, (*bench).cron, false, "log entries for one run of election.Cron, on 3 and 30 pods"},
 	{thinJob, (*bench).thin, false, "one caller in Python and one in Node, beside redis-py; needs node, redis-server and python3-redis"},
 	{returnJob, (*bench).returns, false, "the pause in grants when a replica returns far behind"},
 	{healingJob, (*bench).healing, false, "time until replicas that lost their disks vote again"},
@@ -113,6 +116,10 @@ func (b *bench) run(ctx context.Context) {
 		j.run(b, ctx)
 		fmt.Fprintf(b.progress, " %.1f s\n", time.Since(began).Seconds())
 	}
+	if b.baseline != nil && b.has(quorumlockName) && ctx.Err() == nil {
+		b.stopSystems()
+		b.compareWithBaseline(ctx)
+	}
 }
 
 // startSystems starts every system in a process of its own.
@@ -154,11 +161,7 @@ func (b *bench) launch(ctx context.Context, system, name string, o order) (*chil
 		return nil, err
 	}
 	o.Do, o.System, o.Dir = "start", system, dir
-	if system == baselineName {
-		program = b.baseline
-		o.System = discoverName
-	}
-	c, err := startChild(program, filepath.Join(b.dir, name+".log"))
+	c, err := startChild(cmp.Or(b.program, program), filepath.Join(b.dir, name+".log"))
 	if err != nil {
 		return nil, err
 	}

@@ -35,7 +35,7 @@ func (b *bench) build(ctx context.Context, dir string) {
 	}
 	if b.wants(busyJob) || b.wants(longHoldJob) || b.wants(processesJob) || b.wants(slotsJob) || b.wants(returnJob) ||
 		b.wants(healingJob) || b.wants(serviceJob) || b.wants(mixJob) || b.wants(coldJob) || b.wants(surgeJob) || b.wants(thinJob) ||
-		b.wants(holdJob) || b.wants(holdManyJob) || b.wants(burstJob) || b.wants(spreadJob) {
+		b.wants(holdJob) || b.wants(holdManyJob) || b.wants(burstJob) || b.wants(spreadJob) || b.wants(cronJob) {
 		fmt.Fprintln(b.progress, "compiling one replica")
 		b.built.lean = compile(ctx, filepath.Join(dir, "replica"), "build", "-tags=lean", library+"/bench")
 	}
@@ -52,11 +52,22 @@ func (b *bench) build(ctx context.Context, dir string) {
 
 // compile runs a command of the go tool that writes a program.
 func compile(ctx context.Context, path, command string, args ...string) program {
-	args = append([]string{command, "-o", path}, args...)
-	cmd := exec.CommandContext(ctx, "go", args...)
-	subprocess.NewGroup(cmd)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return program{err: fmt.Errorf("go %s: %w: %s", strings.Join(args, " "), err, bytes.TrimSpace(out))}
+	if _, err := output(ctx, ".", "go", append([]string{command, "-o", path}, args...)...); err != nil {
+		return program{err: err}
 	}
 	return program{path: path}
+}
+
+// output runs a command in a directory, and returns what it has printed.
+func output(ctx context.Context, dir, name string, args ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Dir = dir
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	subprocess.NewGroup(cmd)
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s %s: %w: %s", name, strings.Join(args, " "), err, bytes.TrimSpace(stderr.Bytes()))
+	}
+	return string(bytes.TrimSpace(out)), nil
 }

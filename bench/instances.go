@@ -20,7 +20,6 @@ const (
 	discoverName    = "quorumlock-discover"  // with Options.Discover
 	secretName      = "quorumlock-secret"    // with Options.Discover and Options.Secrets
 	slowSyncName    = "quorumlock-fsync+2ms" // with Options.Discover, and addedSyncTime more for each fsync of the log
-	baselineName    = "quorumlock-baseline"  // with Options.Discover, in the program that -baseline names
 	peersName       = "quorumlock-peers"     // with Options.Peers
 	sharedRedisName = "redis-shared"         // with a rueidis client each, of one server
 )
@@ -42,20 +41,21 @@ type deployment struct {
 	system string
 }
 
+func newDeployment(system string) deployment {
+	return deployment{&cluster{child: make(map[uint64]*child)}, system}
+}
+
 func (b *bench) instances(ctx context.Context) {
 	const limit = 8 * time.Minute
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("not done within %s", limit))
 	defer cancel()
 	var all []deployment
-	add := func(system string) { all = append(all, deployment{&cluster{child: make(map[uint64]*child)}, system}) }
+	add := func(system string) { all = append(all, newDeployment(system)) }
 	if b.has(quorumlockName) {
 		add(peersName) // first, so that it is measured idle while the new cluster of Discover grants nothing
 		add(discoverName)
 		add(secretName)
 		add(slowSyncName)
-		if b.baseline != "" {
-			add(baselineName)
-		}
 	}
 	var redis string
 	if b.has(rueidisName) {
@@ -86,6 +86,9 @@ func (b *bench) instances(ctx context.Context) {
 				inTurns(func(d deployment) error { return b.instancePairs(ctx, d, t, callers) })
 			}
 			inTurns(func(d deployment) error { return b.instanceLatency(ctx, d, t) })
+		}
+		for _, callers := range b.plan.instanceWaiters {
+			inTurns(func(d deployment) error { return b.instanceHandOffs(ctx, d, callers) })
 		}
 	}
 	// The goals for few callers of the strict tier leave less margin than a noisy machine takes.
@@ -148,12 +151,18 @@ func (d deployment) places(ctx context.Context) (at map[string]uint64, err error
 	return at, err
 }
 
+// join waits until all processes vote.
+func (d deployment) join(ctx context.Context) error {
+	_, err := d.askAll(ctx, func(id uint64) order { return order{Do: "join", ID: id} })
+	return err
+}
+
 // idleInstances waits until all processes vote, and measures them while each has a session and no lock.
 func (b *bench) idleInstances(ctx context.Context, d deployment) error {
 	if d.system == sharedRedisName {
 		return nil
 	}
-	if _, err := d.askAll(ctx, func(id uint64) order { return order{Do: "join", ID: id} }); err != nil {
+	if err := d.join(ctx); err != nil {
 		return err
 	}
 	if d.system == slowSyncName { // only its strict locks are of interest
@@ -193,21 +202,31 @@ func (b *bench) instancePairs(ctx context.Context, d deployment, t tier, callers
 	if !d.has(t) {
 		return nil
 	}
-	start := soon()
-	got, err := d.askAll(ctx, func(id uint64) order {
-		return order{Do: "own pairs", ID: id, Name: t.prefix, Callers: partOf(callers, int(id-1), replicas), At: start,
-			Warm: b.plan.warm(callers), For: b.plan.turn * 3 / 5, Profile: b.instanceProfile(d, t.name, fmt.Sprint(callers))}.profiled(id)
-	})
+	sum, err := d.pairs(ctx, order{Name: t.prefix, Callers: callers, Warm: b.plan.warm(callers), For: b.plan.turn * 3 / 5,
+		Profile: b.instanceProfile(d, t.name, fmt.Sprint(callers))})
 	if err != nil {
 		return err
 	}
+	b.note(row{Job: instancesJob, System: d.system, Callers: callers, Where: t.name + ", " + everywhere, Values: sum}, nil)
+	return nil
+}
+
+// pairs spreads o.Callers over the processes, each with names of its own, and adds up their pairs.
+func (d deployment) pairs(ctx context.Context, o order) (map[string]float64, error) {
+	o.Do = "own pairs"
+	o.At = soon()
+	got, err := d.askAll(ctx, func(id uint64) order {
+		part := o.profiled(id)
+		part.ID = id
+		part.Callers = partOf(o.Callers, int(id-1), replicas)
+		return part
+	})
 	sum := make(map[string]float64)
 	for _, values := range got {
 		sum["pairs_per_s"] += values["pairs_per_s"]
 		sum["errors"] += values["errors"]
 	}
-	b.note(row{Job: instancesJob, System: d.system, Callers: callers, Where: t.name + ", " + everywhere, Values: sum}, nil)
-	return nil
+	return sum, err
 }
 
 func (b *bench) instanceLatency(ctx context.Context, d deployment, t tier) error {
@@ -229,20 +248,20 @@ func (b *bench) instanceLatency(ctx context.Context, d deployment, t tier) error
 }
 
 // instanceGoals returns the goals for the throughput with Discover.
-func instanceGoals(tier string, callers int) (toBaseline, toPeers, toRedis *goal) {
+func instanceGoals(tier string, callers int) (toPeers, toRedis *goal) {
 	isStrict := tier == strictTier.name
 	const oneInEachProcess = replicas
 	switch {
 	case isStrict && (callers == oneInEachProcess || callers == fewInstanceCallers):
-		return least(1.5), least(0.9), nil
+		return least(0.9), nil
 	case isStrict && callers == goalCallers:
-		return nil, least(0.9), least(1.2)
+		return least(0.9), least(1.2)
 	case callers == fewInstanceCallers:
-		return nil, least(0.9), least(1)
+		return least(0.9), least(1)
 	case callers == goalCallers:
-		return nil, least(0.9), nil
+		return least(0.9), nil
 	}
-	return nil, nil, nil
+	return nil, nil
 }
 
 func (rs *rows) instanceFigures() (fs []figure) {
@@ -251,18 +270,16 @@ func (rs *rows) instanceFigures() (fs []figure) {
 			continue
 		}
 		switch kind, where, _ := strings.Cut(r.Where, ", "); {
+		case r.Where == oneLock:
+			fs = rs.handOffFigures(fs, r)
 		case r.Callers == 0:
 			fs = rs.plain(fs, "instances_idle_"+where+"_cpu_percent", "processor time of an idle "+where+" with Discover", "% of a core", r.key(), "cpu_percent", nil)
 			rs.over(&fs, "instances_idle_"+where+"_cpu_vs_peers", "processor time of an idle "+where+" with Discover, to Peers",
 				r.key(), "cpu_percent", key{r.Job, peersName, 0, 0, r.Where}, "cpu_percent", nil)
-			rs.over(&fs, "instances_idle_"+where+"_cpu_vs_baseline", "processor time of an idle "+where+" with Discover, to the baseline",
-				r.key(), "cpu_percent", key{r.Job, baselineName, 0, 0, r.Where}, "cpu_percent", most(0.75))
 		case where == everywhere:
-			toBaseline, toPeers, toRedis := instanceGoals(kind, r.Callers)
+			toPeers, toRedis := instanceGoals(kind, r.Callers)
 			redis := key{r.Job, sharedRedisName, r.Callers, 0, fastTier.name + ", " + everywhere}
 			name, what := fmt.Sprintf("instances_%s_%d", kind, r.Callers), fmt.Sprintf("%s pairs/s, %d callers in five processes with Discover", kind, r.Callers)
-			rs.over(&fs, name+"_vs_baseline", what+", to the baseline",
-				r.key(), "pairs_per_s", key{r.Job, baselineName, r.Callers, 0, r.Where}, "pairs_per_s", toBaseline)
 			rs.over(&fs, name+"_vs_peers", what+", to Peers", r.key(), "pairs_per_s", key{r.Job, peersName, r.Callers, 0, r.Where}, "pairs_per_s", toPeers)
 			rs.over(&fs, name+"_secret_vs_plaintext", what+" and a secret, to without",
 				key{r.Job, secretName, r.Callers, 0, r.Where}, "pairs_per_s", r.key(), "pairs_per_s", least(0.85))

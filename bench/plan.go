@@ -57,12 +57,17 @@ type plan struct {
 	busy         busyPlan
 	healing      healingPlan
 	spread       spreadPlan
+	cron         cronPlan
 	applies      string
 	watched      string // how many pairs are applied while some watch
 	once         string // how often the benchmarks of snapshots are run
 
 	instanceCallers     []int // in five processes together
+	instanceWaiters     []int // the same, for one lock
 	extraInstanceRounds int   // of the strict tier with few callers
+
+	baselineRounds int // pairs of turns, for each figure that is compared with the baseline
+	baselineTurn   time.Duration
 }
 
 // wantLocks is the number of locks that the goals speak of.
@@ -82,8 +87,11 @@ func fullPlan() plan {
 		busy:    fullBusyPlan(),
 		healing: fullHealingPlan(),
 		spread:  fullSpreadPlan(),
+		cron:    cronPlan{pods: []int{3, 30}, period: 12 * time.Second, periods: 8},
 		applies: "1s", watched: "1000000x", once: "2x", listed: []int{20_000, 200_000, wantLocks},
 		instanceCallers: []int{replicas, fewInstanceCallers, goalCallers}, extraInstanceRounds: 8,
+		instanceWaiters: []int{replicas, fewInstanceCallers},
+		baselineRounds:  41, baselineTurn: 240 * time.Millisecond,
 	}
 }
 
@@ -103,8 +111,11 @@ func shortPlan() plan {
 		busy:    shortBusyPlan(),
 		healing: shortHealingPlan(),
 		spread:  shortSpreadPlan(),
+		cron:    cronPlan{pods: []int{3, 8}, period: 3 * time.Second, periods: 2},
 		applies: "200000x", watched: "100000x", once: "1x", listed: []int{2000, 20_000},
 		instanceCallers: []int{fewInstanceCallers, goalCallers},
+		instanceWaiters: []int{fewInstanceCallers},
+		baselineRounds:  7, baselineTurn: 150 * time.Millisecond,
 	}
 }
 

@@ -15,6 +15,7 @@ type figure struct {
 	goal  *goal
 
 	callsFailed bool // it misses its goal whatever its value
+	isWorse     bool // than the baseline, by more than the tolerance
 }
 
 // A goal is what a figure is to reach.
@@ -38,6 +39,7 @@ func (rs *rows) figures() (fs []figure) {
 	fs = append(fs, rs.slotFigures()...)
 	fs = append(fs, rs.instanceFigures()...)
 	fs = append(fs, rs.spreadFigures()...)
+	fs = append(fs, rs.cronFigures()...)
 	fs = append(fs, rs.thinFigures()...)
 	fs = append(fs, rs.kindFigures()...)
 	fs = append(fs, rs.groupFigures()...)
@@ -55,7 +57,8 @@ func (rs *rows) figures() (fs []figure) {
 	fs = append(fs, rs.memoryFigures()...)
 	fs = append(fs, rs.listingFigures()...)
 	fs = append(fs, rs.pieceFigures()...)
-	return append(fs, rs.idleFigures()...)
+	fs = append(fs, rs.idleFigures()...)
+	return append(fs, rs.comparisons...)
 }
 
 // over makes a figure of the ratio of two values, if both were measured.
@@ -127,16 +130,16 @@ func (rs *rows) contendedFigures() (fs []figure) {
 	etcd := key{contendedJob, etcdName, waiters, 0, everywhere}
 	lone := key{latencyJob, quorumlockName, 1, 0, atLeader}
 	follower := key{latencyJob, quorumlockName, 1, 0, atFollower}
-	rs.over(&fs, "handoff_p50_vs_one_caller", "hand-off p50, to one caller's acquire at the leader", own, "p50_ms", lone, "p50_ms", most(1.15))
-	rs.over(&fs, "handoff_p50_vs_one_caller_follower", "hand-off p50, to one caller's acquire at a follower", own, "p50_ms", follower, "p50_ms", nil)
-	rs.over(&fs, "handoffs_vs_etcd", "hand-offs/s, to etcd", own, "handoffs_per_s", etcd, "handoffs_per_s", least(2))
+	rs.over(&fs, "handoff_p50_vs_one_caller", "hand-off p50, to one caller's acquire at the leader", own, "p50_ms", lone, "p50_ms", nil)
+	rs.over(&fs, "handoff_p50_vs_one_caller_follower", "hand-off p50, to one caller's acquire at a follower", own, "p50_ms", follower, "p50_ms", most(1.3))
+	rs.over(&fs, "handoffs_vs_etcd", "hand-offs/s, to etcd", own, "handoffs_per_s", etcd, "handoffs_per_s", least(3.5))
 	return rs.plain(fs, "entries_per_handoff", "log entries a hand-off", "", own, "entries_per_handoff", nil)
 }
 
 // plain makes a figure of one value, if it was measured.
 func (rs *rows) plain(fs []figure, name, what, unit string, k key, value string, g *goal) []figure {
 	if v, ok := rs.value(k, value); ok {
-		fs = append(fs, figure{name, what, v, unit, g, rs.timesFailedCalls(k, value)})
+		fs = append(fs, figure{key: name, what: what, value: v, unit: unit, goal: g, callsFailed: rs.timesFailedCalls(k, value)})
 	}
 	return fs
 }

@@ -70,6 +70,8 @@ type rows struct {
 	list    []*row
 	rounds  map[key]map[string][]float64
 	invalid []absence // values that checkValue rejected: errors of the run
+
+	comparisons []figure // with the baseline
 }
 
 // add notes one round of a row. The row's place is that of its first round, and

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -10,6 +11,8 @@ import (
 	"runtime/pprof"
 	"time"
 )
+
+var errUnknownOrder = errors.New("unknown order")
 
 // A host is a child's side: it carries out orders, one at a time.
 type host struct {
@@ -90,7 +93,7 @@ func (h *host) do(ctx context.Context, o order, r *reply) error {
 		}
 		return f(h.member, ctx, o, r.Values)
 	}
-	return fmt.Errorf("unknown order")
+	return errUnknownOrder
 }
 
 // timedOrders are the orders to a whole system whose reply has more than values, such as the time of each call, by name.

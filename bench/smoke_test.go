@@ -232,7 +232,8 @@ func TestRedisConnectionsSmoke(t *testing.T) {
 func TestScaleSmoke(t *testing.T) {
 	t.Parallel()
 	var parts sync.WaitGroup
-	for name, part := range map[string]func(*testing.T){"load": loadSmoke, "hold": holdSmoke, "instances": instancesSmoke, "spread": spreadSmoke} {
+	for name, part := range map[string]func(*testing.T){"load": loadSmoke, "hold": holdSmoke, "instances": instancesSmoke, "spread": spreadSmoke,
+		"cron": cronSmoke, "baseline": baselineSmoke} {
 		parts.Go(func() { t.Run(name, part) })
 	}
 	parts.Wait()
@@ -263,10 +264,8 @@ func holdSmoke(t *testing.T) {
 func instancesSmoke(t *testing.T) {
 	b := tiny(t, []string{quorumlockName}, instancesJob)
 	b.plan.instanceCallers, b.plan.idle, b.plan.turn, b.plan.lone = []int{3}, 50*time.Millisecond, 50*time.Millisecond, 50*time.Millisecond
-	var err error
-	b.baseline, err = os.Executable()
-	require.NoError(t, err)
-	want := []string{"strict_3_vs_baseline", "strict_3_vs_peers", "fast_3_vs_peers", "strict_3_slow_fsync_vs_usual", "strict_leader_p50_ms", "fast_follower_p99_ms"}
+	b.plan.instanceWaiters = []int{3}
+	want := []string{"handoffs_3_p50_vs_one_caller_follower", "strict_3_vs_peers", "fast_3_vs_peers", "strict_3_slow_fsync_vs_usual", "strict_leader_p50_ms", "fast_follower_p99_ms"}
 	if _, err := exec.LookPath("redis-server"); err == nil {
 		b.systems, want = append(b.systems, rueidisName), append(want, "strict_3_vs_redis", "fast_3_vs_redis")
 	}

@@ -19,6 +19,7 @@ type podSet struct {
 	*cluster
 	system string
 	keys   int
+	period time.Duration // of the jobs of cronName
 	lastID uint64
 
 	mu       sync.Mutex                    // deleted pods stop in the background
@@ -60,7 +61,7 @@ func (s *podSet) add(ctx context.Context, n int) error {
 		return err
 	}
 	if _, err := added.askAll(ctx, func(id uint64) order {
-		return order{Do: "start", System: s.system, ID: id, Members: added.members, Dir: s.dir, Locks: s.keys}
+		return order{Do: "start", System: s.system, ID: id, Members: added.members, Dir: s.dir, Locks: s.keys, For: s.period}
 	}); err != nil {
 		return err
 	}

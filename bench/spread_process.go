@@ -47,7 +47,7 @@ func startPod(o order) (system, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	served := make(chan error, 1)
 	go func() {
-		err := app.Serve(ctx, node, nil, p.jobs(o.System, o.Locks)...)
+		err := app.Serve(ctx, node, nil, p.jobs(o)...)
 		if ctx.Err() == nil { // the parent learns of it from the exit, and shows the message
 			fmt.Fprintln(os.Stderr, "the pod stopped by itself:", err)
 			os.Exit(exitFailed)
@@ -61,8 +61,11 @@ func startPod(o order) (system, error) {
 	return p, nil
 }
 
-func (p *podSystem) jobs(system string, keys int) (jobs []func(context.Context) error) {
-	switch system {
+func (p *podSystem) jobs(o order) (jobs []func(context.Context) error) {
+	keys := o.Locks
+	switch o.System {
+	case cronName:
+		return p.cronJobs(o.For)
 	case spreadName:
 		list := func(context.Context) ([]string, error) { return tenants(keys), nil }
 		jobs = append(jobs, func(ctx context.Context) error { return election.Spread(ctx, p.node, tenantPrefix, list, p.lead) })

@@ -66,7 +66,7 @@ func startSystem(ctx context.Context, o order) (system, error) {
 	if o.System == discoverName || o.System == secretName || o.System == peersName {
 		return startInstance(o)
 	}
-	if o.System == spreadName || o.System == runsName || o.System == noKeysName {
+	if o.System == spreadName || o.System == runsName || o.System == noKeysName || o.System == cronName {
 		return startPod(o)
 	}
 	if o.System == tripsName {

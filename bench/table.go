@@ -29,6 +29,11 @@ func (b *bench) writeJSON(w io.Writer) error {
 			return err
 		}
 	}
+	if worse := b.rows.worseFigures(); len(worse) > 0 {
+		if err := enc.Encode(map[string]any{"worse": worse}); err != nil {
+			return err
+		}
+	}
 	if err := enc.Encode(map[string]any{"about": b.about}); err != nil {
 		return err
 	}
@@ -44,7 +49,7 @@ func (b *bench) writeJSON(w io.Writer) error {
 // writeTable writes all that was measured for people to read.
 func (b *bench) writeTable(w io.Writer) {
 	fmt.Fprintln(w)
-	for _, name := range append(slices.Clone(systemNames), discoverName, secretName, peersName, sharedRedisName, connectionsName, pythonName, nodeName, redisPyName, "machine", "data") {
+	for _, name := range append(slices.Clone(systemNames), discoverName, secretName, peersName, sharedRedisName, baselineName, connectionsName, pythonName, nodeName, redisPyName, "machine", "data") {
 		if b.about[name] != "" {
 			fmt.Fprintf(w, "%-17s %s\n", name, b.about[name])
 		}
@@ -173,9 +178,15 @@ func (b *bench) writeFigures(w io.Writer) {
 				verdict = "met"
 			}
 		}
+		if f.isWorse {
+			verdict = strings.TrimSpace(verdict + " WORSE")
+		}
 		fmt.Fprintf(t, "  %s\t%s %s\t%s\t%s\n", f.what, number(f.value), f.unit, aim, verdict)
 	}
 	_ = t.Flush()
+	if compared := len(b.rows.comparisons); compared > 0 {
+		fmt.Fprintf(w, "\n%d of %d headline figures are more than %.0f %% worse than the baseline's\n", len(b.rows.worseFigures()), compared, 100*tolerance)
+	}
 }
 
 // number shows three digits, or all of a large number.

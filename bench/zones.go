@@ -79,7 +79,7 @@ func (rs *rows) zoneFigures() (fs []figure) {
 	goals := map[string]*goal{atLeader: most(1.5), atFollower: most(2.5)}
 	for _, r := range rs.of(zonesJob) {
 		p50, ok := rs.value(r.key(), "p50_ms")
-		if !ok {
+		if !ok || r.System == baselineName {
 			continue
 		}
 		f := figure{what: fmt.Sprintf("acquire p50, %s, at the %s", r.System, r.Where), value: p50 / ms(zoneRoundTrip), unit: "round trips"}

@@ -1,0 +1,168 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// This file compares the headline figures with those of a baseline. The speed of a machine drifts by more than the loss that
+// is to be found. So both trees take many short turns in alternation, and a figure is the median of the ratios of those pairs.
+
+// baselineName is the system of the baseline's rows.
+const baselineName = "quorumlock-baseline"
+
+// tolerance is by how much a figure may be worse than the baseline's.
+const tolerance = 0.10
+
+// A headline is a turn that both trees take.
+type headline struct {
+	name, what string
+	row        row             // describes the load; it has no system and no values
+	values     []comparedValue // those of the turn's values that are compared
+	rounds     int             // 0 for plan.baselineRounds
+	turn       turnFunc
+}
+
+type turnFunc func(context.Context) (map[string]float64, error)
+
+// A comparedValue is a value of a turn. It is better if lower, unless it is a rate.
+type comparedValue struct {
+	name   string
+	suffix string // for the figure's name, if the turn has several
+	goal   *goal
+}
+
+func (v comparedValue) isWorse(ratio float64) bool {
+	if strings.HasSuffix(v.name, "_per_s") {
+		return ratio < 1-tolerance
+	}
+	return ratio > 1+tolerance
+}
+
+// A headlineJob starts the processes of one tree, and returns their turns. The caller must call end, even after an error.
+type headlineJob func(b *bench, ctx context.Context) (turns []headline, end func(), err error)
+
+// compareWithBaseline runs the turns of each headline job that is wanted.
+func (b *bench) compareWithBaseline(ctx context.Context) {
+	for _, j := range jobs {
+		start := headlineJobs[j.name]
+		if start == nil || !b.wants(j.name) {
+			continue
+		}
+		began := time.Now()
+		fmt.Fprintf(b.progress, "%s, beside the baseline ...", j.name)
+		if err := b.compareJob(ctx, j.name, start); err != nil {
+			b.miss(j.name, baselineName, err)
+		}
+		fmt.Fprintf(b.progress, " %.1f s\n", time.Since(began).Seconds())
+	}
+}
+
+// compareJob gives each tree new processes, while nothing else runs.
+func (b *bench) compareJob(ctx context.Context, job string, start headlineJob) error {
+	own := b.treeIn(filepath.Join("compared", job, "own"))
+	old := b.treeIn(filepath.Join("compared", job, "baseline"))
+	old.program = b.baseline.program
+	old.built.lean = program{path: b.baseline.lean}
+	if err := errors.Join(os.MkdirAll(own.dir, 0o700), os.MkdirAll(old.dir, 0o700)); err != nil {
+		return err
+	}
+
+	var turns [2][]headline
+	var ends [2]func()
+	var errs [2]error
+	var starts sync.WaitGroup // a new cluster of instances grants nothing for a while
+	for i, tree := range []*bench{own, old} {
+		starts.Go(func() { turns[i], ends[i], errs[i] = start(tree, ctx) })
+	}
+	starts.Wait()
+	defer ends[0]()
+	defer ends[1]()
+	if err := errors.Join(errs[:]...); err != nil {
+		return err
+	}
+	for i, h := range turns[0] {
+		if err := b.alternate(ctx, h, turns[1][i]); err != nil {
+			b.miss(job, baselineName, fmt.Errorf("%s: %w", h.what, err))
+		}
+	}
+	return nil
+}
+
+// treeIn returns a bench with the same plan and programs, which keeps its files in a subdirectory.
+func (b *bench) treeIn(dir string) *bench {
+	return &bench{plan: b.plan, dir: filepath.Join(b.dir, dir), built: b.built, about: make(map[string]string)}
+}
+
+// alternate takes the same turn on both trees. It notes the baseline's row, and a figure for each compared value.
+func (b *bench) alternate(ctx context.Context, own, old headline) error {
+	rounds := b.plan.baselineRounds
+	if own.rounds > 0 {
+		rounds = min(rounds, own.rounds)
+	}
+	var got [2][]map[string]float64
+	order := []int{0, 1}
+	for range rounds {
+		for _, i := range order {
+			values, err := []headline{own, old}[i].turn(ctx)
+			if err != nil {
+				return fmt.Errorf("%s: %w", []string{"this tree", "the baseline"}[i], err)
+			}
+			got[i] = append(got[i], values)
+		}
+		slices.Reverse(order) // the second turn of a pair may profit from the first, or suffer
+	}
+	r := old.row
+	r.System = baselineName
+	for _, r.Values = range got[1] {
+		b.note(r, nil)
+	}
+	for _, v := range own.values {
+		f, ok := compare(own, v, got[0], got[1])
+		if !ok {
+			return fmt.Errorf("%s was not measured", v.name)
+		}
+		b.rows.comparisons = append(b.rows.comparisons, f)
+	}
+	return nil
+}
+
+// compare makes the figure for one value of pairs of turns. A tree that is fast because its calls fail counts as worse.
+func compare(h headline, v comparedValue, own, old []map[string]float64) (f figure, ok bool) {
+	var ratios, ownValues, oldValues []float64
+	for i := range own {
+		x, y := reading(own[i], v.name), reading(old[i], v.name)
+		if r, ok := ratio(x, y, true /* measured */); ok {
+			ratios = append(ratios, r)
+			ownValues = append(ownValues, x)
+			oldValues = append(oldValues, y)
+		}
+		f.callsFailed = f.callsFailed || own[i]["errors"] > 0
+	}
+	if len(ratios) == 0 {
+		return f, false
+	}
+	f.key = h.name + v.suffix + "_vs_baseline"
+	f.what = fmt.Sprintf("%s, %s, to the baseline (%s and %s)", v.name, h.what, number(median(ownValues)), number(median(oldValues)))
+	f.value = median(ratios)
+	f.goal = v.goal
+	f.isWorse = f.callsFailed || v.isWorse(f.value)
+	return f, true
+}
+
+// worseFigures returns the names of the figures that are worse than the baseline's.
+func (rs *rows) worseFigures() (names []string) {
+	for _, f := range rs.comparisons {
+		if f.isWorse {
+			names = append(names, f.key)
+		}
+	}
+	return names
+}
