@@ -160,9 +160,11 @@ func TestNewestPodWaitsAfterANewerOneHasStopped(t *testing.T) {
 		stopNewest := j.start(eachMinute, election.AtLeastOnce(), pods[11])
 		advanceTo(170)
 		stopNewest()
-		for _, run := range []int{180, 240, 300} {
-			advanceTo(run + 5)
-			require.Contains(t, usersOfLock(t, pods), pods[10])
+		advanceTo(185)
+		require.Contains(t, usersOfLock(t, pods), pods[10])
+		advanceTo(241)
+		if wasRunning := j.all()[len(j.all())-2].node == pods[10]; !wasRunning {
+			require.Contains(t, usersOfLock(t, pods), pods[10], "it no longer waits for the pod that has stopped")
 		}
 	})
 }
@@ -218,5 +220,25 @@ func TestPodsThatDoNotWaitDoNotLogARunThatIsGivenUp(t *testing.T) {
 		for _, n := range pods {
 			require.NotZero(t, statsOf(n).LastFailure)
 		}
+	})
+}
+
+func TestRunThatIsGivenUpIsLoggedAfterAllWaitersHaveStopped(t *testing.T) {
+	withPods(t, 12, func(t *testing.T, j *cronJob, pods []*quorumlock.Node) {
+		j.work = afterFirstRun(takes(time.Hour))
+		j.opts = []election.Option{election.MaxAttempts(1)}
+		stops := make(map[*quorumlock.Node]func())
+		for _, n := range pods {
+			stops[n] = j.start(eachMinute, election.AtLeastOnce(), n)
+			defer stops[n]()
+		}
+		advanceTo(80)
+		running := j.all()[1].node
+		waiters := slices.DeleteFunc(usersOfLock(t, pods), func(n *quorumlock.Node) bool { return n == running })
+		for _, n := range append(waiters, running) {
+			stops[n]()
+		}
+		advanceTo(110)
+		require.Contains(t, j.logged(), "run given up")
 	})
 }

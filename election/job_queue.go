@@ -21,10 +21,12 @@ type jobQueue struct {
 	lock        string
 	atLeastOnce bool
 
-	hasHeldLock  bool // since the last call of nextCheck
-	hasDeclined  bool // since the job was last idle
-	hasSeenNewer bool // a process that started later has waited for the lock, in any run
-	checks       backoff.Exponential
+	// What this process did after its last plan. Both are false while the job is idle.
+	hasHeldLock bool
+	isBystander bool // it has left the work to other processes
+
+	sawNewer bool // when this process last read the queue, a waiter had started later than it
+	checks   backoff.Exponential
 }
 
 func newJobQueue(node *quorumlock.Node, job string, atLeastOnce bool) *jobQueue {
@@ -37,7 +39,7 @@ func newJobQueue(node *quorumlock.Node, job string, atLeastOnce bool) *jobQueue 
 // reset is called when the job has been idle.
 func (q *jobQueue) reset() {
 	q.hasHeldLock = false
-	q.hasDeclined = false
+	q.isBystander = false
 	q.checks.Reset()
 }
 
@@ -69,17 +71,21 @@ func (q *jobQueue) mayBeNewest(waiters []quorumlock.Waiter) bool {
 	if !sessions.IsClient(self) {
 		return true
 	}
-	if slices.ContainsFunc(waiters, func(w quorumlock.Waiter) bool { return w.Replica > self }) {
-		q.hasSeenNewer = true
-		return false
-	}
-	// The newer process of an earlier run is probably about to join, so give it the time of one check.
-	return !q.hasSeenNewer || q.hasDeclined
+	// A newer process that waited behind the last run is probably about to join, so give it the time of one check.
+	sawNewerBefore := q.sawNewer
+	q.sawNewer = slices.ContainsFunc(waiters, func(w quorumlock.Waiter) bool { return w.Replica > self })
+	return !q.sawNewer && !sawNewerBefore
 }
 
-// nextCheck returns after what time a process that has not joined plans again.
-func (q *jobQueue) nextCheck() time.Duration {
+// recordTurn records that this process has joined the queue, and has had its turn.
+func (q *jobQueue) recordTurn() {
+	q.hasHeldLock = true
+	q.isBystander = false
+}
+
+// decline records that this process has not joined the queue, and returns after what time it plans again.
+func (q *jobQueue) decline() time.Duration {
 	q.hasHeldLock = false
-	q.hasDeclined = true
+	q.isBystander = true
 	return q.checks.Next()
 }

@@ -88,10 +88,9 @@ func (r *jobRunner) workUntilIdle(ctx context.Context) (next int64, err error) {
 		}
 		if r.losses.hasNews() || r.queue.shouldJoin(ctx, &plan) {
 			err = r.withLock(ctx)
-			r.queue.hasHeldLock = true
+			r.queue.recordTurn()
 		} else {
-			r.pendingRun = 0 // the waiters log it if the run is given up
-			err = r.sleepAtMostUntil(ctx, r.env.Jitter.Around(r.queue.nextCheck()), next)
+			err = r.sleepAtMostUntil(ctx, r.env.Jitter.Around(r.queue.decline()), next)
 		}
 		if err != nil {
 			return next, err
