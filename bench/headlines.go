@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// headlineJobs are the jobs that -baseline compares, by name. docs/PERFORMANCE.md begins its sections with their figures.
+// headlineJobs are the jobs that -baseline compares, by name.
 var headlineJobs = map[string]headlineJob{
 	pairsJob:     (*bench).pairsHeadlines,
 	latencyJob:   (*bench).latencyHeadlines,
