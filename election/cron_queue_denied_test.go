@@ -38,11 +38,8 @@ func TestClientsThatMayNotReadTheLockAllWait(t *testing.T) {
 			<-ctx.Done()
 			return ctx.Err()
 		})
-		stops := make(map[*quorumlock.Node]func())
-		for _, n := range pods {
-			stops[n] = j.start(eachMinute, election.AtLeastOnce(), n)
-			defer stops[n]()
-		}
+		stop := startEach(j, election.AtLeastOnce(), pods, 0)
+		defer stop(pods...)
 		advanceTo(65)
 		lock, err := nodes[0].Describe(t.Context(), "report#singleton")
 		require.NoError(t, err)
@@ -52,7 +49,7 @@ func TestClientsThatMayNotReadTheLockAllWait(t *testing.T) {
 		advanceTo(100)
 		require.Equal(t, before, denials.Load(), "a waiter does not ask again")
 
-		stops[j.all()[1].node]()
+		stop(j.all()[1].node)
 		advanceTo(110)
 		require.Equal(t, []int{0, 60, 60}, j.planned())
 	})

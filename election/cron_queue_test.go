@@ -36,6 +36,21 @@ func afterFirstRun(work func(context.Context, attempt) error) func(context.Conte
 	}
 }
 
+// startEach starts a job that runs each minute in one pod after another, with a pause after each. stop ends the job in
+// the given pods, in their order.
+func startEach(j *cronJob, opt election.Option, pods []*quorumlock.Node, pause time.Duration) (stop func(...*quorumlock.Node)) {
+	stops := make(map[*quorumlock.Node]func())
+	for _, n := range pods {
+		stops[n] = j.start(eachMinute, opt, n)
+		simtest.Elapse(pause)
+	}
+	return func(pods ...*quorumlock.Node) {
+		for _, n := range pods {
+			stops[n]()
+		}
+	}
+}
+
 func nodesOf(attempts []attempt) map[*quorumlock.Node]bool {
 	nodes := make(map[*quorumlock.Node]bool)
 	for _, a := range attempts {
@@ -137,15 +152,11 @@ func TestRetriesReachThePodsThatDidNotWait(t *testing.T) {
 func TestStoppingPodFindsTheNewestAmongMany(t *testing.T) {
 	withPods(t, 12, func(t *testing.T, j *cronJob, pods []*quorumlock.Node) {
 		j.work = afterFirstRun(takes(time.Hour))
-		stops := make(map[*quorumlock.Node]func())
-		for _, n := range pods {
-			stops[n] = j.start(eachMinute, election.AtLeastOnce(), n)
-			defer stops[n]()
-			simtest.Elapse(time.Second)
-		}
+		stop := startEach(j, election.AtLeastOnce(), pods, time.Second)
+		defer stop(pods...)
 		advanceTo(65)
 		first := j.all()[1].node
-		stops[first]()
+		stop(first)
 		advanceTo(70)
 		others := slices.DeleteFunc(slices.Clone(pods), func(n *quorumlock.Node) bool { return n == first })
 		require.Len(t, j.all(), 3)
@@ -188,19 +199,14 @@ func TestRunsThatOverrunStaySpread(t *testing.T) {
 func TestDueRunMeetsItsDeadlineAfterAllWaitersHaveStopped(t *testing.T) {
 	withPods(t, 4, func(t *testing.T, j *cronJob, pods []*quorumlock.Node) {
 		j.work = takes(time.Hour)
-		stops := make(map[*quorumlock.Node]func())
-		for _, n := range pods {
-			stops[n] = j.start(eachMinute, election.StartingDeadline(3*time.Second), n)
-			defer stops[n]()
-		}
+		stop := startEach(j, election.StartingDeadline(3*time.Second), pods, 0)
+		defer stop(pods...)
 		advanceTo(110)
 		running := j.all()[0].node
 		waiters := slices.DeleteFunc(usersOfLock(t, pods), func(n *quorumlock.Node) bool { return n == running })
 		require.Len(t, waiters, 2)
 		advanceTo(121)
-		for _, n := range append(waiters, running) {
-			stops[n]()
-		}
+		stop(append(waiters, running)...)
 		advanceTo(140)
 		require.Equal(t, []int{60, 120}, j.planned())
 	})
@@ -227,17 +233,12 @@ func TestRunThatIsGivenUpIsLoggedAfterAllWaitersHaveStopped(t *testing.T) {
 	withPods(t, 12, func(t *testing.T, j *cronJob, pods []*quorumlock.Node) {
 		j.work = afterFirstRun(takes(time.Hour))
 		j.opts = []election.Option{election.MaxAttempts(1)}
-		stops := make(map[*quorumlock.Node]func())
-		for _, n := range pods {
-			stops[n] = j.start(eachMinute, election.AtLeastOnce(), n)
-			defer stops[n]()
-		}
+		stop := startEach(j, election.AtLeastOnce(), pods, 0)
+		defer stop(pods...)
 		advanceTo(80)
 		running := j.all()[1].node
 		waiters := slices.DeleteFunc(usersOfLock(t, pods), func(n *quorumlock.Node) bool { return n == running })
-		for _, n := range append(waiters, running) {
-			stops[n]()
-		}
+		stop(append(waiters, running)...)
 		advanceTo(110)
 		require.Contains(t, j.logged(), "run given up")
 	})

@@ -15,18 +15,24 @@ import (
 // costs two log entries, so the other processes only read the job's record from time to time.
 const jobStandbys = 2
 
+// A queueChoice is what this process did about the job's lock after a plan.
+type queueChoice int
+
+const (
+	noChoice queueChoice = iota // the job has been idle
+	joined                      // it joined the queue, and its turn is over
+	declined                    // it left the work to other processes
+)
+
 // A jobQueue decides whether this process waits for a job's lock. A wrong decision costs only time or log entries.
 type jobQueue struct {
 	node        *quorumlock.Node
 	lock        string
 	atLeastOnce bool
 
-	// What this process did after its last plan. Both are false while the job is idle.
-	hasHeldLock bool
-	isBystander bool // it has left the work to other processes
-
-	sawNewer bool // when this process last read the queue, a waiter had started later than it
-	checks   backoff.Exponential
+	lastChoice queueChoice
+	sawNewer   bool // when this process last read the queue, a waiter had started later than it
+	checks     backoff.Exponential
 }
 
 func newJobQueue(node *quorumlock.Node, job string, atLeastOnce bool) *jobQueue {
@@ -38,8 +44,7 @@ func newJobQueue(node *quorumlock.Node, job string, atLeastOnce bool) *jobQueue 
 
 // reset is called when the job has been idle.
 func (q *jobQueue) reset() {
-	q.hasHeldLock = false
-	q.isBystander = false
+	q.lastChoice = noChoice
 	q.checks.Reset()
 }
 
@@ -56,7 +61,7 @@ func (q *jobQueue) shouldJoin(ctx context.Context, plan *cron.Plan) bool {
 		return true // this process may lack only the permission to read; Acquire reports any other problem
 	}
 	wanted := jobStandbys
-	if q.hasHeldLock { // leave the place to another process, or the same few would make all retries
+	if q.lastChoice == joined { // leave the place to another process, or the same few would make all retries
 		wanted--
 	}
 	// A process that stops hands its retry to the newest process, which must therefore wait.
@@ -77,15 +82,11 @@ func (q *jobQueue) mayBeNewest(waiters []quorumlock.Waiter) bool {
 	return !q.sawNewer && !sawNewerBefore
 }
 
-// recordTurn records that this process has joined the queue, and has had its turn.
-func (q *jobQueue) recordTurn() {
-	q.hasHeldLock = true
-	q.isBystander = false
-}
+// recordTurn records that this process has joined the queue, and that its turn is over.
+func (q *jobQueue) recordTurn() { q.lastChoice = joined }
 
 // decline records that this process has not joined the queue, and returns after what time it plans again.
 func (q *jobQueue) decline() time.Duration {
-	q.hasHeldLock = false
-	q.isBystander = true
+	q.lastChoice = declined
 	return q.checks.Next()
 }

@@ -28,8 +28,9 @@ func (r *jobRunner) reportFinalFailure(record *cron.Record, plan *cron.Plan) {
 	if willBeHidden := r.planner.AtLeastOnce || plan.TooLate.Run != 0; run != 0 && willBeHidden {
 		r.losses.add(record.Plausible(cron.Losses{FailedAt: at.UnixMilli()}))
 	}
-	// A process that starts later does not log the run again. Nor does a bystander, once another process has recorded the loss.
-	isLoggedByOthers := r.queue.isBystander && !r.losses.hasNews()
+	// A process that starts later does not log the run again. Nor does a process that has declined to wait, once another
+	// process has recorded the loss.
+	isLoggedByOthers := r.queue.lastChoice == declined && !r.losses.hasNews()
 	if isNews := run != 0 && run == r.pendingRun; isNews && !isLoggedByOthers && r.planner.AtLeastOnce {
 		r.log.Error("run given up", "planned", cron.Time(run), "why", r.planner.WhyGivenUp(record, run))
 	}
