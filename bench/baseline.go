@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -75,21 +76,20 @@ func (b *bench) compareJob(ctx context.Context, job string, start headlineJob) e
 		return err
 	}
 
-	var turns [2][]headline
-	var ends [2]func()
-	var errs [2]error
+	var ownTurns, oldTurns []headline
+	var endOwn, endOld func()
+	var ownErr, oldErr error
 	var starts sync.WaitGroup // a new cluster of instances grants nothing for a while
-	for i, tree := range []*bench{own, old} {
-		starts.Go(func() { turns[i], ends[i], errs[i] = start(tree, ctx) })
-	}
+	starts.Go(func() { ownTurns, endOwn, ownErr = start(own, ctx) })
+	starts.Go(func() { oldTurns, endOld, oldErr = start(old, ctx) })
 	starts.Wait()
-	defer ends[0]()
-	defer ends[1]()
-	if err := errors.Join(errs[:]...); err != nil {
+	defer endOwn()
+	defer endOld()
+	if err := errors.Join(ownErr, oldErr); err != nil {
 		return err
 	}
-	for i, h := range turns[0] {
-		if err := b.alternate(ctx, h, turns[1][i]); err != nil {
+	for i, h := range ownTurns {
+		if err := b.alternate(ctx, h, oldTurns[i]); err != nil {
 			b.miss(job, baselineName, fmt.Errorf("%s: %w", h.what, err))
 		}
 	}
@@ -101,31 +101,46 @@ func (b *bench) treeIn(dir string) *bench {
 	return &bench{plan: b.plan, dir: filepath.Join(b.dir, dir), built: b.built, about: make(map[string]string)}
 }
 
+// A turnSeries has the results of one tree's turns for one headline.
+type turnSeries struct {
+	tree    string // for errors
+	turn    turnFunc
+	results []map[string]float64
+}
+
+func (s *turnSeries) takeTurn(ctx context.Context) error {
+	values, err := s.turn(ctx)
+	if err != nil {
+		return fmt.Errorf("%s: %w", s.tree, err)
+	}
+	s.results = append(s.results, values)
+	return nil
+}
+
 // alternate takes the same turn on both trees. It notes the baseline's row, and a figure for each compared value.
 func (b *bench) alternate(ctx context.Context, own, old headline) error {
 	rounds := b.plan.baselineRounds
 	if own.rounds > 0 {
 		rounds = min(rounds, own.rounds)
 	}
-	var got [2][]map[string]float64
-	order := []int{0, 1}
+	ownSeries := &turnSeries{tree: "this tree", turn: own.turn}
+	oldSeries := &turnSeries{tree: "the baseline", turn: old.turn}
+	order := []*turnSeries{ownSeries, oldSeries}
 	for range rounds {
-		for _, i := range order {
-			values, err := []headline{own, old}[i].turn(ctx)
-			if err != nil {
-				return fmt.Errorf("%s: %w", []string{"this tree", "the baseline"}[i], err)
+		for _, series := range order {
+			if err := series.takeTurn(ctx); err != nil {
+				return err
 			}
-			got[i] = append(got[i], values)
 		}
 		slices.Reverse(order) // the second turn of a pair may profit from the first, or suffer
 	}
 	r := old.row
 	r.System = baselineName
-	for _, r.Values = range got[1] {
+	for _, r.Values = range oldSeries.results {
 		b.note(r, nil)
 	}
 	for _, v := range own.values {
-		f, ok := compare(own, v, got[0], got[1])
+		f, ok := compare(own, v, ownSeries.results, oldSeries.results)
 		if !ok {
 			return fmt.Errorf("%s was not measured", v.name)
 		}
@@ -165,4 +180,14 @@ func (rs *rows) worseFigures() (names []string) {
 		}
 	}
 	return names
+}
+
+// writeVerdict sums up the comparison, if there was one. A comparison that failed may hide a figure that is worse.
+func (b *bench) writeVerdict(w io.Writer) {
+	if compared := len(b.rows.comparisons); compared > 0 {
+		fmt.Fprintf(w, "\n%d of %d headline figures are more than %.0f %% worse than the baseline's\n", len(b.rows.worseFigures()), compared, 100*tolerance)
+	}
+	if slices.ContainsFunc(b.missing, func(a absence) bool { return a.System == baselineName }) {
+		fmt.Fprintln(w, "\nThe comparison with the baseline is INCOMPLETE: see \"Missing\" above")
+	}
 }

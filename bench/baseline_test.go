@@ -73,6 +73,16 @@ func TestFigureThatIsOverATenthWorseIsMarked(t *testing.T) {
 	}
 }
 
+func TestFailedComparisonIsNamedAtTheEnd(t *testing.T) {
+	for system, isIncomplete := range map[string]bool{baselineName: true, quorumlockName: false} {
+		b := &bench{}
+		b.miss(contendedJob, system, io.EOF)
+		var table strings.Builder
+		b.writeTable(&table)
+		require.Equal(t, isIncomplete, strings.HasSuffix(table.String(), "INCOMPLETE: see \"Missing\" above\n"), system)
+	}
+}
+
 func TestBadBaselineEndsTheRunAtOnce(t *testing.T) {
 	text := filepath.Join(t.TempDir(), "notes.txt")
 	require.NoError(t, os.WriteFile(text, []byte("no program"), 0o600))

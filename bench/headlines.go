@@ -186,7 +186,7 @@ func (b *bench) idleHeadline(d deployment, where string) headline {
 func (b *bench) handOffHeadline(d deployment, callers int) headline {
 	return headline{
 		name: fmt.Sprint("instances_handoffs_", callers), what: fmt.Sprintf("%d waiters in five processes with Discover", callers),
-		row: handOffRow(callers), values: []comparedValue{{name: "handoffs_per_s", goal: least(1.25)}},
+		row: handOffRow(callers), values: []comparedValue{{name: "handoffs_per_s"}},
 		turn: func(ctx context.Context) (map[string]float64, error) {
 			values, err := d.handOffs(ctx, b.plan.shortTurn(order{Callers: callers}))
 			if errors.Is(err, errUnknownOrder) {

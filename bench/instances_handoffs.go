@@ -3,10 +3,8 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 )
 
@@ -33,26 +31,19 @@ func (d deployment) handOffs(ctx context.Context, o order) (map[string]float64, 
 	o.Do = waitOrder
 	o.Name = lockName(oneLock, 0)
 	o.At = soon()
-	var mu sync.Mutex
-	var holds []holdSpan
-	var errs []error
-	var asks sync.WaitGroup
-	for id, process := range d.child {
+	replies, err := d.repliesOfAll(ctx, func(id uint64) order {
 		part := o.profiled(id)
 		part.Callers = partOf(o.Callers, int(id-1), replicas)
-		asks.Go(func() {
-			got, err := process.ask(ctx, part)
-			mu.Lock()
-			defer mu.Unlock()
-			errs = append(errs, err)
-			for times := range slices.Chunk(got.Times, 2) {
-				holds = append(holds, holdSpan{granted: times[0], released: times[1]})
-			}
-		})
-	}
-	asks.Wait()
-	if err := errors.Join(errs...); err != nil {
+		return part
+	})
+	if err != nil {
 		return nil, err
+	}
+	var holds []holdSpan
+	for _, r := range replies {
+		for times := range slices.Chunk(r.Times, 2) {
+			holds = append(holds, holdSpan{granted: times[0], released: times[1]})
+		}
 	}
 	return handOffValues(holds, o.Warm, o.For)
 }

@@ -116,18 +116,28 @@ func (c *cluster) kill(id uint64) (at time.Time, reap func()) {
 	}
 }
 
-// askAll asks every replica that lives, at once.
+// askAll asks every replica that lives, at once, and returns the values of each reply.
 func (c *cluster) askAll(ctx context.Context, what func(id uint64) order) (map[uint64]map[string]float64, error) {
+	replies, err := c.repliesOfAll(ctx, what)
+	values := make(map[uint64]map[string]float64)
+	for id, r := range replies {
+		values[id] = r.Values
+	}
+	return values, err
+}
+
+// repliesOfAll is like askAll, but returns whole replies.
+func (c *cluster) repliesOfAll(ctx context.Context, what func(id uint64) order) (map[uint64]reply, error) {
 	var mu sync.Mutex
 	var errs []error
-	got := make(map[uint64]map[string]float64)
+	got := make(map[uint64]reply)
 	var asks sync.WaitGroup
 	for id, child := range c.child {
 		asks.Go(func() {
 			r, err := child.ask(ctx, what(id))
 			mu.Lock()
 			defer mu.Unlock()
-			got[id] = r.Values
+			got[id] = r
 			if err != nil {
 				errs = append(errs, fmt.Errorf("replica %d: %w", id, err))
 			}

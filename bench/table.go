@@ -60,6 +60,7 @@ func (b *bench) writeTable(w io.Writer) {
 	b.writeFigures(w)
 	writeAbsences(w, "Missing", b.missing)
 	writeAbsences(w, "Errors of the run", b.rows.invalid)
+	b.writeVerdict(w)
 }
 
 func writeAbsences(w io.Writer, heading string, list []absence) {
@@ -184,9 +185,6 @@ func (b *bench) writeFigures(w io.Writer) {
 		fmt.Fprintf(t, "  %s\t%s %s\t%s\t%s\n", f.what, number(f.value), f.unit, aim, verdict)
 	}
 	_ = t.Flush()
-	if compared := len(b.rows.comparisons); compared > 0 {
-		fmt.Fprintf(w, "\n%d of %d headline figures are more than %.0f %% worse than the baseline's\n", len(b.rows.worseFigures()), compared, 100*tolerance)
-	}
 }
 
 // number shows three digits, or all of a large number.
