@@ -29,6 +29,9 @@ type headline struct {
 	values     []comparedValue // those of the turn's values that are compared
 	rounds     int             // 0 for plan.baselineRounds
 	turn       turnFunc
+
+	// isIdle is set if the turn puts no load on the machine. Both trees then take it at once, and see the same drift.
+	isIdle bool
 }
 
 type turnFunc func(context.Context) (map[string]float64, error)
@@ -117,6 +120,25 @@ func (s *turnSeries) takeTurn(ctx context.Context) error {
 	return nil
 }
 
+// takeTurns adds one turn to each series.
+func takeTurns(ctx context.Context, order []*turnSeries, atOnce bool) error {
+	if atOnce {
+		errs := make([]error, len(order))
+		var turns sync.WaitGroup
+		for i, s := range order {
+			turns.Go(func() { errs[i] = s.takeTurn(ctx) })
+		}
+		turns.Wait()
+		return errors.Join(errs...)
+	}
+	for _, s := range order {
+		if err := s.takeTurn(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // alternate takes the same turn on both trees. It notes the baseline's row, and a figure for each compared value.
 func (b *bench) alternate(ctx context.Context, own, old headline) error {
 	rounds := b.plan.baselineRounds
@@ -127,10 +149,8 @@ func (b *bench) alternate(ctx context.Context, own, old headline) error {
 	oldSeries := &turnSeries{tree: "the baseline", turn: old.turn}
 	order := []*turnSeries{ownSeries, oldSeries}
 	for range rounds {
-		for _, series := range order {
-			if err := series.takeTurn(ctx); err != nil {
-				return err
-			}
+		if err := takeTurns(ctx, order, own.isIdle); err != nil {
+			return err
 		}
 		slices.Reverse(order) // the second turn of a pair may profit from the first, or suffer
 	}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -71,6 +72,20 @@ func TestFigureThatIsOverATenthWorseIsMarked(t *testing.T) {
 		require.Equal(t, c.isWorse, strings.Contains(table.String(), "WORSE"), name)
 		require.Equal(t, c.isWorse, strings.Contains(asJSON.String(), `{"worse":["x_vs_baseline"]}`), name)
 	}
+}
+
+func TestDriftOfTheMachineDoesNotMarkAnIdleFigure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		turn := func(context.Context) (map[string]float64, error) {
+			time.Sleep(time.Second)
+			return map[string]float64{"cpu_percent": 1 / time.Since(began).Seconds()}, nil
+		}
+		b := &bench{plan: plan{baselineRounds: 3}}
+		h := headline{name: "x", values: []comparedValue{{name: "cpu_percent"}}, turn: turn, isIdle: true}
+		require.NoError(t, b.alternate(t.Context(), h, h))
+		require.InDelta(t, 1, figureOf(b.rows.figures(), "x_vs_baseline").value, 1e-9)
+	})
 }
 
 func TestFailedComparisonIsNamedAtTheEnd(t *testing.T) {

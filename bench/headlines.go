@@ -176,7 +176,8 @@ func (d deployment) ask(ctx context.Context, where string, o order) (map[string]
 func (b *bench) idleHeadline(d deployment, where string) headline {
 	return headline{
 		name: "instances_idle_" + where + "_cpu", what: "an idle " + where + " with Discover",
-		row: row{Job: instancesJob, Where: "idle, " + where}, values: []comparedValue{{name: "cpu_percent"}}, rounds: 7,
+		row: row{Job: instancesJob, Where: "idle, " + where}, values: []comparedValue{{name: "cpu_percent"}},
+		rounds: 15, isIdle: true,
 		turn: func(ctx context.Context) (map[string]float64, error) {
 			return d.ask(ctx, where, order{Do: "burden", For: b.plan.idle * 2 / 5})
 		},
