@@ -77,7 +77,7 @@ var jobs = []job{
 	{holdManyJob, (*bench).holdMany, false, "idle clients keep two million locks, of which 70 % are fast"},
 	{coldJob, (*bench).cold, false, "clients that all begin to use the fast tier at once, as after a deploy"},
 	{surgeJob, (*bench).surge, false, "300 clients that offer two and six times the peak rate"},
-	{burstJob, (*bench).burst, false, "1,200 clients in 60 processes overload the machine: from a cold start, while more connect, and while the leader dies"},
+	{burstJob, (*bench).burst, false, "1,200 clients in 60 processes overload the machine: from a cold start, while more connect (also with priority for the replicas), and while the leader dies"},
 	{zonesJob, (*bench).zones, false, "acquire latency with a round trip of 10 ms between the replicas"},
 	{busyJob, (*bench).busy, false, "recovery when the leader is starved of CPU or its disk is slow; how much starvation a holder survives"},
 	{longHoldJob, (*bench).longHold, false, "starved holders keep their locks for ten minutes; runs only if -job names it"},

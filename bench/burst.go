@@ -14,11 +14,16 @@ const burstJob = "burst"
 // calmShare is the share of a burst's rate that follows the burst.
 const calmShare = 0.05
 
+// connectWithPriority is moreConnect on a machine that reserves CPU for the replicas. Otherwise each replica gets
+// no more CPU than one of the 120 processes of clients.
+const connectWithPriority = "as many clients again connect, and the replicas have priority"
+
 // burstEvents name the figures of each event.
 var burstEvents = []struct{ name, event string }{
 	{"cold", coldStart},
 	{"connect", moreConnect},
 	{"death", leaderDies},
+	{"priority", connectWithPriority},
 }
 
 func (b *bench) burst(ctx context.Context) {
@@ -29,6 +34,7 @@ func (b *bench) burst(ctx context.Context) {
 	b.plan.crowds = b.plan.burstCrowds
 	b.plan.clients -= b.plan.clients % b.plan.crowds
 	for _, e := range burstEvents {
+		b.plan.replicasHavePriority = e.event == connectWithPriority
 		b.servicePhase(ctx, burstJob, e.name, func(ctx context.Context, c *cluster) error { return b.burstClients(ctx, c, e.event) })
 	}
 }
@@ -61,7 +67,7 @@ func (b *bench) burstClients(ctx context.Context, c *cluster, event string) erro
 	t := trial{amount: amount{b.plan.burstRate, fastShare}, event: event, length: b.plan.death, tail: b.recoveryTail(s, calm)}
 	t.tail.GiveUp = true // the load has not gone while its calls are waiting
 	switch event {
-	case moreConnect:
+	case moreConnect, connectWithPriority:
 		return b.connectAmid(ctx, s, t)
 	case leaderDies:
 		return b.killAmid(ctx, s, t)

@@ -188,11 +188,16 @@ type crowd []*child
 func (b *bench) gather(ctx context.Context, c *cluster, system, name string, n int) (all crowd, err error) {
 	for i := range b.plan.crowds {
 		p, err := b.launch(ctx, system, fmt.Sprint(name, i), order{Members: c.web, Callers: n / b.plan.crowds})
+		if err == nil {
+			all = append(all, p)
+		}
+		if err == nil && b.plan.replicasHavePriority {
+			err = lowerPriority(p.Pid())
+		}
 		if err != nil {
 			all.end()
 			return nil, err
 		}
-		all = append(all, p)
 	}
 	return all, nil
 }

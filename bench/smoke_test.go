@@ -295,7 +295,7 @@ func loadSmoke(t *testing.T) {
 	figures := b.rows.figures()
 	for _, name := range []string{"cold_slowest_second_share", "cold_sessions_lost", "surge_6x_vs_peak", "surge_6x_fast_locks_lost", "surge_connect_errors",
 		"surge_connect_fast_locks_lost", "cold_strict_p99_vs_warm", "cold_fast_p99_vs_warm", "cold_fast_p99_with_first_second_ms",
-		"burst_cold_sessions_lost", "burst_connect_errors", "burst_death_sessions_lost"} {
+		"burst_cold_sessions_lost", "burst_connect_errors", "burst_death_sessions_lost", "burst_priority_sessions_lost"} {
 		require.NotNil(t, figureOf(figures, name), name)
 	}
 	require.GreaterOrEqual(t, figureOf(figures, "zones_p50_leader_quorumlock").value, 1.0, "an acquire crosses the delay")
