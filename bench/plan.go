@@ -52,17 +52,17 @@ type plan struct {
 	surgeRates   []float64 // those through which their load rises to its peak
 	burstRate    float64   // operations a second in a burst
 	burstCrowds  int       // the processes of its clients
+	zoneRate     float64   // acquires a second while the replicas are apart
+	zoneRounds   int       // at lightZoneRate
+	busy         busyPlan
+	healing      healingPlan
+	spread       spreadPlan
+	cron         cronPlan
+	applies      string
+	watched      string // how many pairs are applied while some watch
+	once         string // how often the benchmarks of snapshots are run
 
-	replicasHavePriority bool    // the processes of clients get a lower priority for the CPU
-	zoneRate             float64 // acquires a second while the replicas are apart
-	zoneRounds           int     // at lightZoneRate
-	busy                 busyPlan
-	healing              healingPlan
-	spread               spreadPlan
-	cron                 cronPlan
-	applies              string
-	watched              string // how many pairs are applied while some watch
-	once                 string // how often the benchmarks of snapshots are run
+	replicasHavePriority bool // the processes of clients get a lower priority for the CPU
 
 	instanceCallers     []int // in five processes together
 	instanceWaiters     []int // the same, for one lock
