@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // This file compares the headline figures with those of a baseline. The speed of a machine drifts by more than the loss that
@@ -122,21 +124,14 @@ func (s *turnSeries) takeTurn(ctx context.Context) error {
 
 // takeTurns adds one turn to each series.
 func takeTurns(ctx context.Context, order []*turnSeries, atOnce bool) error {
-	if atOnce {
-		errs := make([]error, len(order))
-		var turns sync.WaitGroup
-		for i, s := range order {
-			turns.Go(func() { errs[i] = s.takeTurn(ctx) })
-		}
-		turns.Wait()
-		return errors.Join(errs...)
+	var turns errgroup.Group
+	if !atOnce {
+		turns.SetLimit(1)
 	}
 	for _, s := range order {
-		if err := s.takeTurn(ctx); err != nil {
-			return err
-		}
+		turns.Go(func() error { return s.takeTurn(ctx) })
 	}
-	return nil
+	return turns.Wait()
 }
 
 // alternate takes the same turn on both trees. It notes the baseline's row, and a figure for each compared value.

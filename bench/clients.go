@@ -187,19 +187,29 @@ type crowd []*child
 // gather starts processes with n clients of a system in all.
 func (b *bench) gather(ctx context.Context, c *cluster, system, name string, n int) (all crowd, err error) {
 	for i := range b.plan.crowds {
-		p, err := b.launch(ctx, system, fmt.Sprint(name, i), order{Members: c.web, Callers: n / b.plan.crowds})
-		if err == nil {
-			all = append(all, p)
-		}
-		if err == nil && b.plan.replicasHavePriority {
-			err = lowerPriority(p.Pid())
-		}
+		p, err := b.launchClients(ctx, system, fmt.Sprint(name, i), order{Members: c.web, Callers: n / b.plan.crowds})
 		if err != nil {
 			all.end()
 			return nil, err
 		}
+		all = append(all, p)
 	}
 	return all, nil
+}
+
+// launchClients starts one process of clients, at the priority that the plan gives them.
+func (b *bench) launchClients(ctx context.Context, system, name string, o order) (*child, error) {
+	p, err := b.launch(ctx, system, name, o)
+	if err != nil {
+		return nil, err
+	}
+	if b.plan.replicasHavePriority {
+		if err := lowerPriority(p.Pid()); err != nil {
+			p.end()
+			return nil, err
+		}
+	}
+	return p, nil
 }
 
 func (all crowd) end() {
