@@ -90,10 +90,3 @@ func sleepUntil(due time.Time) {
 		_ = unix.Nanosleep(&ts, nil) // the loop handles an interruption
 	}
 }
-
-// lowerPriority gives all threads of a process group about a ninth of the usual weight in the CPU scheduler.
-func lowerPriority(group int) error {
-	const niceness = 10
-	err := unix.Setpriority(unix.PRIO_PGRP, group, niceness)
-	return os.NewSyscallError("setpriority", err)
-}

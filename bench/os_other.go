@@ -3,7 +3,6 @@
 package main
 
 import (
-	"errors"
 	"os"
 	"time"
 )
@@ -23,5 +22,3 @@ func processorTimeOf(int) (time.Duration, bool) { return 0, false }
 func openDescriptors() (float64, bool) { return 0, false }
 
 func sleepUntil(due time.Time) { time.Sleep(time.Until(due)) }
-
-func lowerPriority(int) error { return errors.ErrUnsupported }
