@@ -185,7 +185,7 @@ func (c *Conn) serveLink(l establishedLink) {
 		}
 		m.BeginIncarnation(client, c.hello.FirstBatch)
 	}
-	m.SetPath(relayOf(stream), replica)
+	m.Load.SetPath(relayOf(stream), replica)
 	c.revision.Store(int64(l.welcome.Revision))
 	c.setLink(stream)
 	if m.Ctx.Err() != nil { // closeLink may have missed it

@@ -82,7 +82,7 @@ func (c *Client) renewalTimeLeft(l *mainLink) (left time.Duration) {
 		left = min(left, c.ackTimeLeft(lease, lease.Renewed, batchDelay)+c.cpuStarvationSlack(ackWakeups))
 	}
 	// An overload explains the delay while the replica still answers. The handshakes of all clients would add to it.
-	if m.IsOverloaded() {
+	if m.Load.IsOverloaded() {
 		heardAt := time.Duration(l.silence.heardAt.Load())
 		return max(left, heardAt+sessions.RenewEvery(c.shortestTTL())+c.slowRoundTrip()-m.Uptime())
 	}
@@ -95,7 +95,7 @@ func (c *Client) closeWhenLeaseEnds(l *mainLink, stop <-chan struct{}) {
 	m := c.Manager
 	for !proc.IsClosed(stop) {
 		left := max(c.renewalTimeLeft(l), c.leaseLeft())
-		if m.IsOverloaded() { // a new link would be no faster
+		if m.Load.IsOverloaded() { // a new link would be no faster
 			left = max(left, c.leaseLeft()+protocol.HandshakeLimit(m.ElectionTimeout))
 		}
 		if left <= 0 {

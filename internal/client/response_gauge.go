@@ -93,14 +93,14 @@ func (c *Client) IsReplicaSlow() bool {
 
 // answersSlowly reports whether answers do arrive, but late and for lack of processor time. It may send a ping.
 func (c *Client) answersSlowly() bool {
-	if !c.Manager.LacksCPU() {
+	if !c.Manager.Load.LacksCPU() {
 		return false
 	}
 	wasSlow, _ := c.gauge.check()
-	return wasSlow || c.Manager.IsOverloaded()
+	return wasSlow || c.Manager.Load.IsOverloaded()
 }
 
 // slowRoundTrip returns how long answers of any kind have taken lately, if that is long, and otherwise 0.
 func (c *Client) slowRoundTrip() time.Duration {
-	return max(c.Manager.SlowRoundTrip(), c.gauge.recent())
+	return max(c.Manager.Load.SlowRoundTrip(), c.gauge.recent())
 }

@@ -53,7 +53,7 @@ func (c *Client) isSilent(d *silenceDetector) bool {
 		if c.hasQueries() {
 			return d.conn.revision >= 1
 		}
-		return m.AwaitsServer() || m.IsRenewalLate() || d.conn.AckWait() > 0
+		return m.AwaitsServer() || m.Load.IsRenewalLate() || d.conn.AckWait() > 0
 	})
 	if silence == 0 {
 		return false

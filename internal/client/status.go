@@ -44,7 +44,7 @@ func (c *Client) logHealth(assess func(health.Observation) health.Report) {
 	warn := func(r health.Report) { health.WarnNoQuorum(m.Log, r) }
 	sleep := func(d time.Duration) bool {
 		timers := 3
-		if m.WasOverloaded() { // each timer wakes the process
+		if m.Load.WasOverloaded() { // each timer wakes the process
 			timers = 1
 		}
 		return m.SleepAndSampleSparsely(d, timers)

@@ -65,8 +65,8 @@ func (q *openQueue) await(answered <-chan struct{}, isNeeded func() bool, stop <
 	case <-stop:
 	}
 	for !proc.IsClosed(stop) && isNeeded() {
-		if m.IsOverloaded() {
-			m.YieldHandshake(stop)
+		if m.Load.IsOverloaded() {
+			m.Load.YieldHandshake(stop)
 			break
 		}
 		if q.tryBegin(answered) {
@@ -75,11 +75,11 @@ func (q *openQueue) await(answered <-chan struct{}, isNeeded func() bool, stop <
 		other, otherStart := q.last()
 		waitingSince = min(waitingSince, otherStart)
 		wait := waitingSince + q.briefWait() - m.Uptime()
-		if m.WasOverloaded() { // all the opens that were put off have waited for long
+		if m.Load.WasOverloaded() { // all the opens that were put off have waited for long
 			wait = otherStart + m.ElectionTimeout/2 - m.Uptime()
 		}
 		if wait <= 0 {
-			if !m.SeemsOverloaded() {
+			if !m.Load.SeemsOverloaded() {
 				break
 			}
 			wait = m.ElectionTimeout

@@ -55,8 +55,8 @@ func (n *Node) acquire(ctx context.Context, s *session.Session, r session.Acquir
 // caller must release even after an error.
 func (n *Node) admit(ctx context.Context, s *session.Session, r *session.AcquireArgs) error {
 	if !r.IsFast() {
-		return n.manager.Admit(ctx, r, session.StrictLane, func() bool { return n.manager.HasSession(s) })
+		return n.manager.Load.Admit(ctx, r, session.StrictLane, func() bool { return n.manager.HasSession(s) })
 	}
 	slot := shard.SlotOf(r.Name)
-	return n.manager.Admit(ctx, r, slot, func() bool { return n.fastTier.HasSession(slot, s) })
+	return n.manager.Load.Admit(ctx, r, slot, func() bool { return n.fastTier.HasSession(slot, s) })
 }

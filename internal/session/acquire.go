@@ -83,7 +83,7 @@ func (s *Session) AcquireInGroup(ctx context.Context, r AcquireArgs, wait bool) 
 	m := s.manager
 	// Admission control may have held this call back. Its ticket makes the calls for one name enqueue in arrival order.
 	if err := r.Ticket.AwaitEarlier(ctx); err != nil {
-		return nil, false, m.admissionError(&r, err)
+		return nil, false, m.Load.admissionError(&r, err)
 	}
 	h, wake, unsent, err := m.enqueueRequest(s, r, wait)
 	r.Ticket.UnblockNext()

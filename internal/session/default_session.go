@@ -70,3 +70,10 @@ func (m *Manager) openDefaultSession() *pendingOpen {
 	})
 	return o
 }
+
+// HasSession reports whether s, or the default session if s is nil, exists and has not ended, so that an acquire need
+// not open a session first.
+func (m *Manager) HasSession(s *Session) bool {
+	s = cmp.Or(s, m.defaultSession.Load())
+	return s != nil && !proc.IsClosed(s.done)
+}

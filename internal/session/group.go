@@ -88,7 +88,7 @@ func (g *Group) IsReady() bool { return proc.IsClosed(g.ready) }
 
 // Boot proposes the entry that registers this incarnation, until it is applied or the node closes.
 func (g *Group) Boot(commands []wire.Command) {
-	_ = g.proposeUntilApplied(g.registered, g.manager.sending.nonBatchBackoff, g.manager.batchPatience, func(attempt context.Context) {
+	_ = g.proposeUntilApplied(g.registered, g.manager.sending.nonBatchBackoff, g.manager.Load.batchPatience, func(attempt context.Context) {
 		g.manager.backend.Propose(attempt, g.Index, g.manager.encode(wire.OldestVersion, wire.Entry{Commands: commands}))
 	})
 }

@@ -55,10 +55,10 @@ func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
 			// In a BatchApplied effect, N is the batch number. A Cause other than lockfsm.NoCause means that the batch was skipped.
 			if b := g.proposer.inFlight[e.N]; b != nil && e.Kind == lockfsm.BatchApplied && e.Cause == lockfsm.NoCause {
 				applied = append(applied, b)
-				m.observeBatch(b, &notices[i])
+				m.Load.observeBatch(b, &notices[i])
 			}
-			if e.Kind == lockfsm.Renewed && m.isClient() {
-				m.recordReplicaLoadLocked(protocol.ReplicaLoadOf(&notices[i]))
+			if e.Kind == lockfsm.Renewed && m.Load.isClient() {
+				m.Load.recordReplicaLoadLocked(protocol.ReplicaLoadOf(&notices[i]))
 			}
 			g.applyNoticeLocked(&e, (*noticeDetails)(&notices[i]))
 		}

@@ -26,32 +26,32 @@ type overloadSigns struct {
 }
 
 // isClient reports whether this manager serves the strict tier of a client. No other manager watches for an overload.
-func (m *Manager) isClient() bool { return m.isReplicaSlow != nil }
+func (c *LoadControl) isClient() bool { return c.isReplicaSlow != nil }
 
 // isRecent reports whether an uptime is less than the given number of election timeouts ago. An uptime of 0 means never.
-func (m *Manager) isRecent(uptime *atomic.Int64, electionTimeouts time.Duration) bool {
+func (c *LoadControl) isRecent(uptime *atomic.Int64, electionTimeouts time.Duration) bool {
 	at := time.Duration(uptime.Load())
-	return at != 0 && m.Uptime() < at+electionTimeouts*m.ElectionTimeout
+	return at != 0 && c.Uptime() < at+electionTimeouts*c.ElectionTimeout
 }
 
 // isReplicaOverrun reports whether the linked replica has lately been starved, in a cluster with many clients.
-func (m *Manager) isReplicaOverrun() bool {
-	return m.isRecent(&m.signs.overrunAt, memoryInElectionTimeouts)
+func (c *LoadControl) isReplicaOverrun() bool {
+	return c.isRecent(&c.signs.overrunAt, memoryInElectionTimeouts)
 }
 
 // lateAfter returns how long a renewal may take before it is late, not counting the time that a replica holds it back.
-func (m *Manager) lateAfter() time.Duration {
-	allowance := m.ElectionTimeout / 4
-	if m.isReplicaOverrun() {
+func (c *LoadControl) lateAfter() time.Duration {
+	allowance := c.ElectionTimeout / 4
+	if c.isReplicaOverrun() {
 		allowance /= 2
 	}
-	return time.Duration(m.signs.pathTime.Load()) + allowance
+	return time.Duration(c.signs.pathTime.Load()) + allowance
 }
 
 // IsRenewalLate reports whether any group's renewal is outstanding and late. It takes no lock.
-func (m *Manager) IsRenewalLate() bool {
-	for _, g := range m.groups {
-		if due := g.renewals.dueAt.Load(); due != 0 && m.LeaseClock() > time.Duration(due)+m.lateAfter() {
+func (c *LoadControl) IsRenewalLate() bool {
+	for _, g := range c.manager.groups {
+		if due := g.renewals.dueAt.Load(); due != 0 && c.LeaseClock() > time.Duration(due)+c.lateAfter() {
 			return true
 		}
 	}
@@ -59,78 +59,78 @@ func (m *Manager) IsRenewalLate() bool {
 }
 
 // RecordWelcome is called for each new main link. isStarved is what its replica says of itself.
-func (m *Manager) RecordWelcome(isStarved bool) {
-	m.Mu.Lock()
-	defer m.Mu.Unlock()
-	m.signs.replicaStarved.Store(isStarved)
-	m.signs.pathTime.Store(0)
+func (c *LoadControl) RecordWelcome(isStarved bool) {
+	c.Mu.Lock()
+	defer c.Mu.Unlock()
+	c.signs.replicaStarved.Store(isStarved)
+	c.signs.pathTime.Store(0)
 }
 
 // recordReplicaLoadLocked is called before recordRenewalLocked, with what the acknowledgment says of its replica.
-func (m *Manager) recordReplicaLoadLocked(load protocol.ReplicaLoad) {
-	m.signs.replicaStarved.Store(load.IsStarved)
-	m.signs.crowded.Store(load.IsCrowded)
+func (c *LoadControl) recordReplicaLoadLocked(load protocol.ReplicaLoad) {
+	c.signs.replicaStarved.Store(load.IsStarved)
+	c.signs.crowded.Store(load.IsCrowded)
 	if load.IsStarved && load.IsCrowded {
-		m.signs.overrunAt.Store(int64(m.Uptime()))
+		c.signs.overrunAt.Store(int64(c.Uptime()))
 	}
 }
 
 // recordRenewalLocked is called when a client's renewal is acknowledged. It took the given time, of which the replica may have
 // held it back for up to heldBack. The result is by how much the cluster is late, or 0.
-func (m *Manager) recordRenewalLocked(took, heldBack time.Duration) (lateBy time.Duration) {
-	s := &m.signs
-	if s.replicaStarved.Load() || m.admissionGate.HasQueued() {
-		s.queueingAt.Store(int64(m.Uptime()))
+func (c *LoadControl) recordRenewalLocked(took, heldBack time.Duration) (lateBy time.Duration) {
+	s := &c.signs
+	if s.replicaStarved.Load() || c.gate.HasQueued() {
+		s.queueingAt.Store(int64(c.Uptime()))
 	}
-	s.sawQueueing.Store(m.isRecent(&s.queueingAt, memoryInElectionTimeouts))
-	longestQueueing := m.admissionGate.TakeLongestQueueing()
+	s.sawQueueing.Store(c.isRecent(&s.queueingAt, memoryInElectionTimeouts))
+	longestQueueing := c.gate.TakeLongestQueueing()
 	pathTime := time.Duration(s.pathTime.Load())
-	metNoQueue := !m.LacksCPU() && !m.WasOverloaded()
+	metNoQueue := !c.LacksCPU() && !c.WasOverloaded()
 	isShortest := pathTime == 0 || took < pathTime
 	if metNoQueue && isShortest {
 		s.pathTime.Store(int64(max(took, 1)))
 	}
-	if s.replicaStarved.Load() && m.WasOverloaded() { // a starved replica holds little back
+	if s.replicaStarved.Load() && c.WasOverloaded() { // a starved replica holds little back
 		heldBack = 0
 	}
 	// The overloaded replica may be the owner of a slot. Its own clients would otherwise be the only ones that yield.
 	delay := max(took-heldBack, longestQueueing)
 	if s.crowded.Load() { // one renewal may have been lucky in this process's run queue, which the clients of a process share
-		delay = max(delay, m.Scheduling.Slack(4 /* wakeups */))
+		delay = max(delay, c.Scheduling.Slack(4 /* wakeups */))
 	}
-	lateBy = max(delay-m.lateAfter(), 0)
+	lateBy = max(delay-c.lateAfter(), 0)
 	s.slowRenewal.Store(lateBy > 0)
-	if m.IsOverloaded() {
-		s.lastSeenAt.Store(int64(m.Uptime()))
+	if c.IsOverloaded() {
+		s.lastSeenAt.Store(int64(c.Uptime()))
 	}
 	// Otherwise the calls that have waited would all be sent at once, and begin the next overload.
-	m.admissionGate.ForceTurns(m.wasOverloadedWithin(memoryInElectionTimeouts))
+	c.gate.ForceTurns(c.wasOverloadedWithin(memoryInElectionTimeouts))
 	return lateBy
 }
 
 // LacksCPU reports whether work has lately been seen to wait for a processor, in this process or at a replica. It takes no lock.
-func (m *Manager) LacksCPU() bool {
-	atReplicas := m.signs.replicaStarved.Load() || m.signs.sawQueueing.Load() || m.admissionGate.HasQueued()
-	return atReplicas || m.Scheduling.Slack(1 /* wakeup */) > 0
+func (c *LoadControl) LacksCPU() bool {
+	atReplicas := c.signs.replicaStarved.Load() || c.signs.sawQueueing.Load() || c.gate.HasQueued()
+	return atReplicas || c.Scheduling.Slack(1 /* wakeup */) > 0
 }
 
 // IsOverloaded reports whether this client's renewals are late for lack of processor time. It takes no lock, and is always
 // false in a replica.
-func (m *Manager) IsOverloaded() bool {
-	return m.isClient() && m.LacksCPU() && (m.signs.slowRenewal.Load() || m.IsRenewalLate())
+func (c *LoadControl) IsOverloaded() bool {
+	return c.isClient() && c.LacksCPU() && (c.signs.slowRenewal.Load() || c.IsRenewalLate())
 }
 
 // WasOverloaded is like IsOverloaded, but stays true while the work that was put off is being done.
-func (m *Manager) WasOverloaded() bool {
-	return m.wasOverloadedWithin(10 /* election timeouts */)
+func (c *LoadControl) WasOverloaded() bool {
+	return c.wasOverloadedWithin(10 /* election timeouts */)
 }
 
-func (m *Manager) wasOverloadedWithin(electionTimeouts time.Duration) bool {
-	return m.IsOverloaded() || m.isRecent(&m.signs.lastSeenAt, electionTimeouts)
+func (c *LoadControl) wasOverloadedWithin(electionTimeouts time.Duration) bool {
+	return c.IsOverloaded() || c.isRecent(&c.signs.lastSeenAt, electionTimeouts)
 }
 
 // SeemsOverloaded is like IsOverloaded, but needs no report: it is also true while the replica is slow to answer a ping. It may
 // send a ping. The caller must not hold Manager.Mu.
-func (m *Manager) SeemsOverloaded() bool {
-	return m.isClient() && (m.IsOverloaded() || m.isReplicaSlow())
+func (c *LoadControl) SeemsOverloaded() bool {
+	return c.isClient() && (c.IsOverloaded() || c.isReplicaSlow())
 }

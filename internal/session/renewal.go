@@ -87,7 +87,7 @@ func (g *Group) ackRenewalLocked(number uint64) bool {
 	}
 	took := now - g.renewals.lastAckedSendTime
 	heldBack := took - g.renewals.roundTrips[0]
-	m.endYieldLocked(took, heldBack)
+	m.Load.endYieldLocked(took, heldBack)
 	return true
 }
 
@@ -121,9 +121,9 @@ func (g *Group) renewalHeadStartLocked(ttl time.Duration) time.Duration {
 	m := g.manager
 	longest := sessions.RenewEvery(ttl) / 2
 	switch {
-	case !m.isClient():
+	case !m.Load.isClient():
 		return 0
-	case m.wasOverloadedWithin(memoryInElectionTimeouts): // the next renewal may take much longer than the last, or need a new link
+	case m.Load.wasOverloadedWithin(memoryInElectionTimeouts): // the next renewal may take much longer than the last, or need a new link
 		return longest
 	}
 	return min(g.renewals.roundTrip(), longest)
@@ -143,8 +143,8 @@ func (m *Manager) nextRenewals() (wait time.Duration, due []*Group) {
 		if shortest == 0 {
 			continue
 		}
-		left := g.renewals.lastAckedSendTime + m.renewInterval(shortest, g.renewalHeadStartLocked(shortest)) - m.LeaseClock()
-		if sent := g.renewals.sent; len(sent) > 0 && m.IsOverloaded() { // see renewalPatience
+		left := g.renewals.lastAckedSendTime + m.Load.renewInterval(shortest, g.renewalHeadStartLocked(shortest)) - m.LeaseClock()
+		if sent := g.renewals.sent; len(sent) > 0 && m.Load.IsOverloaded() { // see renewalPatience
 			left = max(left, sent[len(sent)-1].at+shortest/5-m.LeaseClock())
 		}
 		if m.backend.ReconnectedSince(g.renewals.lastAckedSendTime) {
@@ -205,14 +205,14 @@ func (g *Group) renew() {
 	proc.Signal(g.manager.renewWake)
 }
 
-// renewalPatience is Manager.batchPatience for a renewal. It leaves time for three renewals in each local lease.
+// renewalPatience is LoadControl.batchPatience for a renewal. It leaves time for three renewals in each local lease.
 func (g *Group) renewalPatience() time.Duration {
 	m := g.manager
 	switch {
-	case !m.IsOverloaded():
+	case !m.Load.IsOverloaded():
 		return 0
 	case !m.backend.InContact(g.Index): // the election needs the processor, and its end causes a retransmission
-		return m.batchPatience()
+		return m.Load.batchPatience()
 	}
 	return g.Lease().ShortestTTL / 5
 }

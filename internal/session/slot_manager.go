@@ -68,7 +68,7 @@ func NewSlot(e *proc.Env, parent *Manager, cfg SlotConfig, l SlotLink) *SlotMana
 		// retransmissions would only add to an overload.
 		sending: sendConfig{maxInFlight: 1, maxInlineCommands: math.MaxInt, push: l.Push},
 		// All managers of a node share its admission control, with one lane (queue) for each slot.
-		admissionGate: parent.admissionGate, admissionLane: cfg.Slot, observeLatency: parent.observeLatency,
+		load:       loadConfig{gate: parent.Load.gate, lane: cfg.Slot, observeLatency: parent.Load.observeLatency},
 		processTTL: cfg.ProcessTTL, maxSessions: limits.MaxClientSessions, pipelineDefaultOpen: true,
 	})
 	m.group = m.groups[0]

@@ -58,14 +58,14 @@ func (m *SlotManager) renewalPendingLocked() bool { return m.group.renewals.acke
 // overloaded cluster or no link. Separate renewals would then only add to an overload.
 func (m *SlotManager) batchesSufficeLocked() bool {
 	hasBatch := len(m.group.proposer.inFlight) > 0 && m.link.AllowsDormancy()
-	isRenewalUseless := hasBatch || m.parent.IsOverloaded() || !m.link.HasLink()
+	isRenewalUseless := hasBatch || m.parent.Load.IsOverloaded() || !m.link.HasLink()
 	return isRenewalUseless && !m.holdsOrWaitsLocked()
 }
 
 // untilRenewalLocked returns the time until the next renewal is due, and the interval between two.
 func (m *SlotManager) untilRenewalLocked(now time.Duration) (left, interval time.Duration) {
 	ttl := m.group.shortestTTLLocked()
-	interval = max(m.renewInterval(ttl, 0 /* headStart */), sessions.RenewEvery(ttl)/2) // more renewals would add to the starvation
+	interval = max(m.Load.renewInterval(ttl, 0 /* headStart */), sessions.RenewEvery(ttl)/2) // more renewals would add to the starvation
 	switch {
 	case m.renewalPendingLocked():
 		// A starved process reads many acknowledgments at once, and the newest must leave time until its next read.
@@ -110,7 +110,7 @@ func (m *SlotManager) Poll(early bool) (p Poll) {
 // sends no batches, so its renewals count too, less the time that bundling may have added. One slow renewal may have met a stall,
 // so it takes two.
 func (m *SlotManager) SlowRoundTrip() time.Duration {
-	ofBatches := m.admissionGate.RoundTripOf(m.admissionLane)
+	ofBatches := m.Load.gate.RoundTripOf(m.Load.lane)
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	return max(ofBatches, min(m.renewal.roundTrip, m.renewal.previousRoundTrip)-2*protocol.SlotRenewalDelay(m.ElectionTimeout))

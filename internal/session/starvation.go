@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
-	"github.com/quorumlock/quorumlock/sessions"
 )
 
 const (
@@ -16,14 +15,6 @@ const (
 	// locks without a renewal) may have contributed to a session's loss.
 	starvationDivisor = 20
 )
-
-// renewInterval returns the time between two renewals. A process that is starved of CPU sees its renewals applied
-// later, so it sends them earlier. The caller may ask for a head start for another reason, and the longer one counts.
-func (m *Manager) renewInterval(ttl, headStart time.Duration) time.Duration {
-	every := sessions.RenewEvery(ttl)
-	starvation := m.Scheduling.Slack(cpuWaitsPerRenewal) // the expected total delay of that many waits
-	return max(every-max(starvation, headStart), every/4)
-}
 
 // explainCPUStarvation returns the error for an expired local lease of the given length. That is err, with a note about
 // CPU starvation if there was any. err usually says that the quorum is unreachable. But a badly starved process
