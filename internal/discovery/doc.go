@@ -11,7 +11,8 @@
 //   - Package rules has the decisions that prevent a second cluster.
 //   - Package report has the messages between instances.
 //   - Package list keeps the answers of Discover, and tells what they prove.
-//   - Package dir manages an instance's directory, and its record for the next process.
+//   - Package dir manages an instance's directory, and reads and writes the record for the next process.
+//   - Package record has the format of that record.
 //   - Package plan chooses the voters.
 //   - Package timing has the durations.
 //   - Package internal/forward takes a call to the instance whose replica can serve it.

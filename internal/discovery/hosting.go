@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/members"
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
+	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/link"
@@ -31,13 +32,13 @@ type hosted struct {
 	muted     atomic.Bool   // its end is expected, so its log would only alarm
 
 	// Instance.mu guards the fields below.
-	node      Replica            // nil while it starts, and then constant
-	manifest  string             // see dir.ReplicaRecord; "" unless the replica runs
-	reopening *dir.ReplicaRecord // of the former process, until the replica has opened or failed to
-	attempts  int                // see dir.ReplicaRecord
-	resumed   *dir.ReplicaRecord // of the former process; nil for a new replica
-	fullSince time.Duration      // the uptime at which the resumption met a full volume; 0 before, and once the replica is ready
-	newcomers []uint64           // as last passed to the replica
+	node      Replica         // nil while it starts, and then constant
+	manifest  string          // see record.Replica; "" unless the replica runs
+	reopening *record.Replica // of the former process, until the replica has opened or failed to
+	attempts  int             // see record.Replica
+	resumed   *record.Replica // of the former process; nil for a new replica
+	fullSince time.Duration   // the uptime at which the resumption met a full volume; 0 before, and once the replica is ready
+	newcomers []uint64        // as last passed to the replica
 	drainErr  error
 	isLast    bool // the instance is shutting down, and no other can take the only vote
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
+	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
@@ -61,7 +62,7 @@ type Instance struct {
 	joined      chan struct{}                  // see Joined
 
 	tableTimeout raft.Timeout     // for the leader's table of instances
-	formerRecord *dir.Record      // what the directory had at the start, whoever left it; after New, only listLoop uses it
+	formerRecord *record.Record   // what the directory had at the start, whoever left it; after New, only listLoop uses it
 	checkedList  []string         // the answer by which the own name was last checked; only listLoop uses it
 	listener     *movableListener // nil until the instance listens; after New, only listLoop uses it
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
+	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
@@ -14,7 +14,7 @@ import (
 // bootstrap a second cluster. See docs/design/discovery.md, "A restart keeps the known members".
 
 // knownMembersLocked returns the members and promises to record, or nil if there are none.
-func (in *Instance) knownMembersLocked() *dir.KnownMembers {
+func (in *Instance) knownMembersLocked() *record.KnownMembers {
 	promises := make(list.Promises)
 	for _, source := range []list.Promises{in.state.Promises, in.state.FormerPromises, in.state.RecentHosts} {
 		for address, at := range source {
@@ -28,7 +28,7 @@ func (in *Instance) knownMembersLocked() *dir.KnownMembers {
 	if len(in.state.Sightings) == 0 && len(promises) == 0 {
 		return nil
 	}
-	known := &dir.KnownMembers{FromListing: true, Promises: make(map[string]time.Duration)}
+	known := &record.KnownMembers{FromListing: true, Promises: make(map[string]time.Duration)}
 	for address, at := range promises {
 		known.Promises[address] = in.Uptime() - at
 	}
@@ -39,9 +39,9 @@ func (in *Instance) knownMembersLocked() *dir.KnownMembers {
 		}
 		c := *m.Cluster
 		c.Members = nil
-		known.Members = append(known.Members, dir.KnownMember{Cluster: c, ID: m.ID, Address: m.Address, Age: in.Uptime() - listedAt, MayFound: m.MayFound})
+		known.Members = append(known.Members, record.KnownMember{Cluster: c, ID: m.ID, Address: m.Address, Age: in.Uptime() - listedAt, MayFound: m.MayFound})
 	}
-	slices.SortFunc(known.Members, func(a, b dir.KnownMember) int { return cmp.Compare(a.Address, b.Address) })
+	slices.SortFunc(known.Members, func(a, b record.KnownMember) int { return cmp.Compare(a.Address, b.Address) })
 	// The clocks are read after the ages, so that a pause in between makes no member look older.
 	known.LeaseClock = in.LeaseClock()
 	known.Clock = in.Clock.Now().UnixMilli()

@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
+	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
@@ -13,7 +14,7 @@ import (
 type recorder struct {
 	mu      sync.Mutex // held from reading the instance's state until it is written; acquired before Instance.mu
 	file    dir.RecordFile
-	replica *dir.ReplicaRecord // the latest that may be in the file
+	replica *record.Replica // the latest that may be in the file
 
 	isResuming       bool // the file has the replica of a former process, which has not worked in this process yet
 	hasFormerListing bool // the file may still have the listing of a former process
@@ -34,8 +35,8 @@ func (w *recorder) close() (isResuming bool) {
 	return w.isResuming
 }
 
-func (in *Instance) owner(address string) dir.Owner {
-	return dir.Owner{Boot: in.cfg.Engine.BootID, Cluster: in.Cluster, Groups: in.cfg.Engine.Groups, Address: address}
+func (in *Instance) owner(address string) record.Owner {
+	return record.Owner{Boot: in.cfg.Engine.BootID, Cluster: in.Cluster, Groups: in.cfg.Engine.Groups, Address: address}
 }
 
 // loadRecord takes over from the process that had the address before, if it has left a record. The instance must listen
@@ -116,7 +117,7 @@ func (in *Instance) writeRecord() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	in.mu.Lock()
-	r := dir.Record{
+	r := record.Record{
 		Owner:   in.owner(in.state.Address()),
 		Age:     in.ageLocked(),
 		Uptime:  in.Uptime(),
@@ -165,7 +166,7 @@ func (in *Instance) keysLocked() []string {
 }
 
 // replicaRecordLocked describes the replica that a later process may resume, or returns nil.
-func (in *Instance) replicaRecordLocked() *dir.ReplicaRecord {
+func (in *Instance) replicaRecordLocked() *record.Replica {
 	r := rules.ReplicaToRecord(in.state, in.now())
 	if r == nil || in.state.Phase() == state.Resuming {
 		return r
@@ -177,7 +178,7 @@ func (in *Instance) replicaRecordLocked() *dir.ReplicaRecord {
 	switch {
 	case h.reopening != nil:
 		r.Manifest = h.reopening.Manifest
-		r.Opening = h.reopening.FlagVersion()
+		r.Opening = h.reopening.FlagVersion
 	case h.manifest == "":
 		return nil
 	case h.State.Ready || lacksOnlyQuorum || ranFor > in.times.Stuck:

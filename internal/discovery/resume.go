@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
+	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
@@ -59,11 +60,11 @@ func (in *Instance) maybeResumeLocked() {
 		wait = p.RanFor + timing.ReopenMargin
 		in.Log.Info("the last processes have ended soon after they opened the replica: waiting before the next attempt", "delay", wait.Round(time.Millisecond))
 	}
-	in.hostRecordedLocked(p.ReplicaRecord, wait)
+	in.hostRecordedLocked(p.Replica, wait)
 }
 
 // hostRecordedLocked starts a recorded replica of the cluster that the instance follows. The replica opens after the wait.
-func (in *Instance) hostRecordedLocked(r *dir.ReplicaRecord, wait time.Duration) {
+func (in *Instance) hostRecordedLocked(r *record.Replica, wait time.Duration) {
 	in.hostLocked(r.ID, in.reopen(r, wait), func(cfg *ReplicaConfig) { // without Members and Join, an empty directory is an error
 		cfg.Engine.Join = false
 	})
@@ -73,7 +74,7 @@ func (in *Instance) hostRecordedLocked(r *dir.ReplicaRecord, wait time.Duration)
 
 // reopen returns the UseFunc of a resumed replica. It counts the attempt in the record, so that a directory that crashes
 // its process does not do so for good.
-func (in *Instance) reopen(r *dir.ReplicaRecord, wait time.Duration) dir.UseFunc {
+func (in *Instance) reopen(r *record.Replica, wait time.Duration) dir.UseFunc {
 	return func(ctx context.Context, f func(path string) error) error {
 		if wait > 0 {
 			_ = in.writeRecord() // recordLoop reports an error

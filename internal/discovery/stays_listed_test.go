@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/dir"
+	"github.com/quorumlock/quorumlock/internal/discovery/record"
 )
 
 func TestStaysListedIsRefusedWhereItLooksFalse(t *testing.T) {
@@ -31,7 +31,7 @@ func TestStaysListedIsRefusedWhereItLooksFalse(t *testing.T) {
 			a.restart(time.Minute)
 		},
 		"an instance resumes another cluster": func(a *restartable) {
-			a.f.open(4).state.BeginResuming(&dir.ReplicaRecord{Cluster: clusterOf(2, 1, 4)})
+			a.f.open(4).state.BeginResuming(&record.Replica{Cluster: clusterOf(2, 1, 4)})
 			a.restart(time.Minute)
 		},
 		"the former process has called Shutdown": func(a *restartable) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -81,9 +82,9 @@ func TestDirectoryReplacedByAFile(t *testing.T) {
 }
 
 func TestRestartFindsItsTemporaryDirectory(t *testing.T) {
-	killed, own := openSharedTemp(t), Owner{Boot: "boot", Address: reporttest.Addr(1)}
+	killed, own := openSharedTemp(t), record.Owner{Boot: "boot", Address: reporttest.Addr(1)}
 	var file RecordFile
-	require.NoError(t, file.Write(killed.path, Record{Owner: own, Keys: []string{"key"}}))
+	require.NoError(t, file.Write(killed.path, record.Record{Owner: own, Keys: []string{"key"}}))
 	file.Close()
 	restart := func() *Directory {
 		d, err := Open("")
@@ -101,7 +102,7 @@ func TestRestartFindsItsTemporaryDirectory(t *testing.T) {
 	}
 	d := restart()
 	unused := d.path
-	r, _ = d.Inherit(Owner{Boot: "boot", Address: reporttest.Addr(2)})
+	r, _ = d.Inherit(record.Owner{Boot: "boot", Address: reporttest.Addr(2)})
 	require.Nil(t, r)
 	r, _ = d.Inherit(own)
 	require.Equal(t, []string{"key"}, r.Keys)
@@ -125,11 +126,11 @@ func TestReplicaThatChangesAfterItsRecordIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	replica := filepath.Join(dir, ReplicaDirName)
 	require.NoError(t, os.Mkdir(replica, 0o700))
-	own := Owner{Boot: "boot"}
-	recorded := &ReplicaRecord{Cluster: new(report.Cluster), Manifest: ManifestVersion(replica)}
+	own := record.Owner{Boot: "boot"}
+	recorded := &record.Replica{Cluster: new(report.Cluster), Manifest: ManifestVersion(replica)}
 	var file RecordFile
 	defer file.Close()
-	require.NoError(t, file.Write(dir, Record{Owner: own, Replica: recorded}))
+	require.NoError(t, file.Write(dir, record.Record{Owner: own, Replica: recorded}))
 	r, refusal := ReadRecord(dir, own)
 	require.Empty(t, refusal)
 

@@ -2,12 +2,14 @@ package dir
 
 import (
 	"errors"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 )
@@ -55,7 +57,7 @@ func removeOrphans(parent string, lifetime time.Duration) {
 
 // Inherit returns the record that an ended process of o has left, or nil. A temporary directory, which must be unused, is
 // exchanged for that process's orphan. refusal says why a replica that was found cannot be resumed.
-func (d *Directory) Inherit(o Owner) (r *Record, refusal string) {
+func (d *Directory) Inherit(o record.Owner) (r *record.Record, refusal string) {
 	d.sem <- struct{}{}
 	defer func() { <-d.sem }()
 	if d.isTemporary() {
@@ -80,7 +82,7 @@ func (d *Directory) Inherit(o Owner) (r *Record, refusal string) {
 }
 
 // adoptOrphan takes the newest orphan of o, if there is one. Otherwise it says why the likeliest replica is not o's, or returns "".
-func (d *Directory) adoptOrphan(o Owner) (refusal string) {
+func (d *Directory) adoptOrphan(o record.Owner) (refusal string) {
 	paths, err := temporaryDirs(d.parent)
 	if err != nil {
 		refusal = err.Error()
@@ -116,14 +118,14 @@ func (d *Directory) adoptOrphan(o Owner) (refusal string) {
 
 // mayHaveReplicaOf reports whether dir has a replica that a user might expect o to resume. Instances that share a machine
 // mostly differ in their ports.
-func mayHaveReplicaOf(dir string, o Owner) bool {
+func mayHaveReplicaOf(dir string, o record.Owner) bool {
 	r, _ := ParseRecord(dir)
-	hasOtherPort := r != nil && r.Owner.port() != o.port()
+	hasOtherPort := r != nil && portOf(r.Owner) != portOf(o)
 	return !hasOtherPort && datadir.Exists(filepath.Join(dir, ReplicaDirName))
 }
 
 // OrphanRecord returns the record that o has left in an orphan, or nil. Unlike Inherit, it leaves the directories alone.
-func (d *Directory) OrphanRecord(o Owner) *Record {
+func (d *Directory) OrphanRecord(o record.Owner) *record.Record {
 	if !d.isTemporary() {
 		return nil
 	}
@@ -137,7 +139,7 @@ func (d *Directory) OrphanRecord(o Owner) *Record {
 }
 
 // EraseOrphanRecords erases the records in orphans by which a restart of this process could resume a replica without a witness.
-func (d *Directory) EraseOrphanRecords(o Owner, netNamespace uint64) error {
+func (d *Directory) EraseOrphanRecords(o record.Owner, netNamespace uint64) error {
 	if !d.isTemporary() {
 		return nil
 	}
@@ -151,10 +153,15 @@ func (d *Directory) EraseOrphanRecords(o Owner, netNamespace uint64) error {
 			failures = errors.Join(failures, err)
 			continue
 		}
-		isSamePod := r.Listing.NetNamespace == netNamespace && r.Owner.Cluster == o.Cluster && r.Owner.port() == o.port() // it may have several addresses
+		isSamePod := r.Listing.NetNamespace == netNamespace && r.Owner.Cluster == o.Cluster && portOf(r.Owner) == portOf(o) // it may have several addresses
 		if isSamePod || r.Owner.Address == o.Address {
 			failures = errors.Join(failures, os.Truncate(filepath.Join(path, RecordName), 0))
 		}
 	}
 	return failures
+}
+
+func portOf(o record.Owner) string {
+	_, port, _ := net.SplitHostPort(o.Address)
+	return port
 }

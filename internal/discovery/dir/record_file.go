@@ -5,6 +5,8 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/record"
 )
 
 // A RecordFile stays open, so that its record can be erased even after the directory was moved.
@@ -13,7 +15,7 @@ type RecordFile struct {
 	dir   string // in which it was opened
 	stamp string // of its record
 
-	last *Record // what the file has, or nil if it is empty or unknown
+	last *record.Record // what the file has, or nil if it is empty or unknown
 }
 
 // open opens the file in dir, after erasing any other that was open.
@@ -35,7 +37,7 @@ func (f *RecordFile) open(dir string) (err error) {
 }
 
 // TakeOver opens the file in dir, in which a former process has left r.
-func (f *RecordFile) TakeOver(dir string, r *Record) error {
+func (f *RecordFile) TakeOver(dir string, r *record.Record) error {
 	if err := f.open(dir); err != nil {
 		return err
 	}
@@ -45,7 +47,7 @@ func (f *RecordFile) TakeOver(dir string, r *Record) error {
 }
 
 // Write replaces the record. After an error it erases the file, unless the volume is full and the last record is still true.
-func (f *RecordFile) Write(dir string, r Record) error {
+func (f *RecordFile) Write(dir string, r record.Record) error {
 	if err := f.open(dir); err != nil {
 		return err
 	}
@@ -57,7 +59,7 @@ func (f *RecordFile) Write(dir string, r Record) error {
 	if err == nil {
 		err = f.grow(int64(len(text)))
 	}
-	if IsVolumeFull(err) && f.last.isImpliedBy(&r) { // nothing has touched that record yet
+	if IsVolumeFull(err) && f.last.IsImpliedBy(&r) { // nothing has touched that record yet
 		return err
 	}
 	if err == nil {

@@ -2,8 +2,8 @@ package rules
 
 import (
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
-	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
+	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 )
@@ -140,12 +140,12 @@ func ResumeTargets(s *state.State, now state.Time) (targets []string) {
 
 // ReplicaToRecord describes the replica that a later process may resume, or returns nil. For a running replica, the
 // caller adds the versions of its files.
-func ReplicaToRecord(s *state.State, now state.Time) *dir.ReplicaRecord {
+func ReplicaToRecord(s *state.State, now state.Time) *record.Replica {
 	if s.Phase() == state.Resuming { // its time must stay, since a founding may have taken place since
-		return s.Resumption().ReplicaRecord
+		return s.Resumption().Replica
 	}
 	if !s.RunsReplica() || !s.IsEstablished() || !s.Pause.MayServe(now) {
 		return nil
 	}
-	return &dir.ReplicaRecord{ID: s.Replica().ID, Cluster: s.Cluster(), List: s.List.Digest, LeaseClock: now.Lease, Clock: now.Wall.UnixMilli()}
+	return &record.Replica{ID: s.Replica().ID, Cluster: s.Cluster(), List: s.List.Digest, LeaseClock: now.Lease, Clock: now.Wall.UnixMilli()}
 }

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
+	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 )
@@ -17,7 +17,7 @@ var recorded = clusterOf(1, 5, 1, 2, 3)
 
 // findRecord gives the instance the replica of a former process, whose list was hosts 1 to 3.
 func (in *instance) findRecord(gap time.Duration) {
-	in.BeginResuming(&dir.ReplicaRecord{
+	in.BeginResuming(&record.Replica{
 		ID:         1,
 		Cluster:    recorded,
 		List:       listOf(1, 1, 2, 3).Digest,
@@ -160,7 +160,7 @@ func TestReplicaToRecord(t *testing.T) {
 		if r == nil {
 			return ""
 		}
-		return fmt.Sprintf("it ran %v ago", (&state.Resumption{ReplicaRecord: r}).Gap(in.now))
+		return fmt.Sprintf("it ran %v ago", (&state.Resumption{Replica: r}).Gap(in.now))
 	}
 	accept := func(in *instance) { in.Accept(in.now, proposedBy(2, 2)) }
 	voter := func(in *instance) {

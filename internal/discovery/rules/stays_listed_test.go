@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/dir"
+	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
@@ -18,7 +18,7 @@ func hasTheOption(in *instance) {
 
 // inherit passes on the listing of a former process. Host 2 is listed, and has refused a connection.
 func (in *instance) inherit(listedFor time.Duration) {
-	in.InheritListing(&dir.Listing{NetNamespace: namespace, Since: in.Resumption().LeaseClock - listedFor})
+	in.InheritListing(&record.Listing{NetNamespace: namespace, Since: in.Resumption().LeaseClock - listedFor})
 	in.answer(1, 2)
 	in.Resumption().ListedAt = in.now.Uptime
 	in.PeerAt(addr(2)).TriedAt = in.now.Uptime

@@ -3,12 +3,12 @@ package state
 import (
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/dir"
+	"github.com/quorumlock/quorumlock/internal/discovery/record"
 )
 
 // A Resumption is a recorded replica that waits for proof that its cluster was not replaced.
 type Resumption struct {
-	*dir.ReplicaRecord
+	*record.Replica
 	AdoptAfter time.Duration // from then on it gives way to its cluster, which runs without it; 0 until that cluster is seen
 	ListedAt   time.Duration // from then on the instance could ask the listed addresses; 0 before
 }
@@ -23,7 +23,7 @@ func (s *State) Resumption() *Resumption { return s.resumption }
 
 // InheritListing continues the listing of the former process, which may be nil. It reports whether only a new network
 // namespace has prevented that.
-func (s *State) InheritListing(former *dir.Listing) (hasNewNamespace bool) {
+func (s *State) InheritListing(former *record.Listing) (hasNewNamespace bool) {
 	wasUnlisted := s.List.Addresses != nil // an earlier answer has not given this process its address
 	if former == nil || !s.StaysListed || wasUnlisted {
 		return false
@@ -41,6 +41,6 @@ func (s *State) updateListing(now Time) {
 	case !s.List.Has(s.address):
 		s.Listing = nil
 	case s.Listing == nil && s.StaysListed && s.NetNamespace != 0:
-		s.Listing = &dir.Listing{NetNamespace: s.NetNamespace, Since: now.Lease}
+		s.Listing = &record.Listing{NetNamespace: s.NetNamespace, Since: now.Lease}
 	}
 }

@@ -3,8 +3,8 @@ package state
 import (
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
+	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
@@ -57,7 +57,7 @@ type State struct {
 
 	// What the instance has heard. Answers go through RecordAnswer, and reports through Hear and Learn.
 	List      *list.List
-	Listing   *dir.Listing     // nil without StaysListed, and while the list lacks the address
+	Listing   *record.Listing  // nil without StaysListed, and while the list lacks the address
 	Peers     map[string]*Peer // the other instances, by address
 	Sightings list.Sightings   // the known members
 	Observed  Observed

@@ -5,8 +5,8 @@ import (
 	"maps"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/plan"
+	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
@@ -32,10 +32,10 @@ const (
 )
 
 // BeginResuming goes from Searching to Resuming. r is from the record of the former process.
-func (s *State) BeginResuming(r *dir.ReplicaRecord) {
+func (s *State) BeginResuming(r *record.Replica) {
 	if s.phase == Searching {
 		s.phase = Resuming
-		s.resumption = &Resumption{ReplicaRecord: r}
+		s.resumption = &Resumption{Replica: r}
 	}
 }
 

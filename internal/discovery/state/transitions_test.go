@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/dir"
+	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -32,7 +32,7 @@ func inPhase(p Phase) *State {
 	s := New(Config{Times: times})
 	s.SetAddress(now, addr(1))
 	steps := []func(){
-		func() { s.BeginResuming(&dir.ReplicaRecord{ID: 1, Cluster: own}) },
+		func() { s.BeginResuming(&record.Replica{ID: 1, Cluster: own}) },
 		func() { s.Propose(now, own) },
 		func() {
 			s.StopFounding()
@@ -57,7 +57,7 @@ func TestTransitions(t *testing.T) {
 		event func(s *State)
 		want  moves
 	}{
-		{"finds a record", func(s *State) { s.BeginResuming(new(dir.ReplicaRecord)) }, moves{Searching: Resuming}},
+		{"finds a record", func(s *State) { s.BeginResuming(new(record.Replica)) }, moves{Searching: Resuming}},
 		{"gets a proof", func(s *State) { s.Resume(now) }, moves{Resuming: Established}},
 		{"gives up resuming", (*State).GiveUpResuming, moves{Resuming: Searching}},
 		{"proposes", func(s *State) { s.Propose(now, other) }, always(Proposing)},
@@ -184,7 +184,7 @@ func TestMoveKeepsTheClusterOfAnotherFounder(t *testing.T) {
 
 func TestMoveLeavesNothingAtTheOldAddress(t *testing.T) {
 	s := inPhase(Starting)
-	s.Listing = new(dir.Listing)
+	s.Listing = new(record.Listing)
 	s.SetAddress(now, addr(9))
 	require.Nil(t, s.Listing)
 	require.NotContains(t, s.Sightings.Addresses(), addr(1), "its cluster never ran")

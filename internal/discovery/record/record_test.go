@@ -1,4 +1,4 @@
-package dir
+package record
 
 import (
 	"testing"
@@ -13,14 +13,14 @@ func TestWhichRecordMayStayOnAFullVolume(t *testing.T) {
 	newRecord := func() *Record {
 		return &Record{
 			Owner:   Owner{Address: "a"},
-			Replica: &ReplicaRecord{ID: 1, Cluster: &report.Cluster{ID: "c"}},
+			Replica: &Replica{ID: 1, Cluster: &report.Cluster{ID: "c"}},
 			Listing: &Listing{NetNamespace: 1, Since: time.Second},
 		}
 	}
 	later := newRecord()
 	later.Replica.LeaseClock = time.Hour
-	require.True(t, newRecord().isImpliedBy(later))
-	require.False(t, (*Record)(nil).isImpliedBy(later))
+	require.True(t, newRecord().IsImpliedBy(later))
+	require.False(t, (*Record)(nil).IsImpliedBy(later))
 
 	for name, change := range map[string]func(*Record){
 		"the replica has failed":     func(r *Record) { r.Replica = nil },
@@ -32,6 +32,6 @@ func TestWhichRecordMayStayOnAFullVolume(t *testing.T) {
 	} {
 		later := newRecord()
 		change(later)
-		require.False(t, newRecord().isImpliedBy(later), name)
+		require.False(t, newRecord().IsImpliedBy(later), name)
 	}
 }

@@ -1,4 +1,4 @@
-package dir
+package record
 
 import (
 	"time"
