@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
@@ -103,7 +104,7 @@ func (in *Instance) startExchangeLocked(address string) {
 	}
 	stream := c.takeStream(in.Uptime())
 	in.Go(func() {
-		_, stream, _ = in.exchange(in.Ctx, address, stream, report.Message{}) // it records the error
+		_, stream, _ = in.exchange(in.Ctx, address, stream, exchange.Message{}) // it records the error
 		in.releaseStream(c, stream)
 	})
 }
@@ -134,7 +135,7 @@ func (in *Instance) takeOpenStream(ctx context.Context, address string) (*contac
 //
 // The steps of a handover prefer the open stream, because the sidecar of a terminating pod may allow no new connection.
 // Other requests dial. An invitation must fail behind such a sidecar, since the new replica could not reach its leader.
-func (in *Instance) call(ctx context.Context, address string, request report.Message) (report.Message, error) {
+func (in *Instance) call(ctx context.Context, address string, request exchange.Message) (exchange.Message, error) {
 	var owner *contact
 	var s *peer.Stream
 	if isHandover := request.Promote != 0 || request.Retire != 0; isHandover {
@@ -158,7 +159,7 @@ func (in *Instance) call(ctx context.Context, address string, request report.Mes
 // exchange sends request with this instance's report over s, or over a new stream if s is nil, and takes in the report
 // of the response. It returns the stream unless it fails. It needs no timeout, since a stream closes when its other end
 // falls silent.
-func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream, request report.Message) (response report.Message, _ *peer.Stream, err error) {
+func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream, request exchange.Message) (response exchange.Message, _ *peer.Stream, err error) {
 	startedAt := in.Uptime()
 	isNew := s == nil
 	if isNew {
@@ -170,8 +171,8 @@ func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream
 	askedAt := in.LeaseClock()
 	if err == nil {
 		defer context.AfterFunc(ctx, s.Close)()
-		if err = report.Send(s, in.withReport(request, address)); err == nil {
-			response, err = report.ReceiveResponse(s, request)
+		if err = exchange.Send(s, in.withReport(request, address)); err == nil {
+			response, err = exchange.ReceiveResponse(s, request)
 		}
 	}
 	if err == nil {
@@ -209,7 +210,7 @@ func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream
 }
 
 // withReport adds this instance's report to a message for the instance at address.
-func (in *Instance) withReport(m report.Message, address string) report.Message {
+func (in *Instance) withReport(m exchange.Message, address string) exchange.Message {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	m.Report = in.reportLocked()
@@ -225,7 +226,7 @@ func (in *Instance) withReport(m report.Message, address string) report.Message 
 // serve handles the requests that another instance sends over a stream.
 func (in *Instance) serve(s *peer.Stream) {
 	for {
-		request, err := report.ReceiveRequest(s)
+		request, err := exchange.ReceiveRequest(s)
 		switch {
 		case err != nil:
 			return
@@ -236,14 +237,14 @@ func (in *Instance) serve(s *peer.Stream) {
 			Forwarding(in).Serve(request.Call, s)
 			return
 		case request.Table:
-			_ = report.Send(s, report.Message{Rows: in.knownRows()}) // after a failure, the next receive fails too
+			_ = exchange.Send(s, exchange.Message{Rows: in.knownRows()}) // after a failure, the next receive fails too
 			continue
 		case request.Report == nil:
 			return
 		}
 		in.noteMessage(request.Report.Address, &request)
 		in.observe(&request)
-		var response report.Message
+		var response exchange.Message
 		switch {
 		case request.Proposal != nil:
 			response.Carryover, err = in.accept(in.Ctx, request.Proposal)
@@ -257,7 +258,7 @@ func (in *Instance) serve(s *peer.Stream) {
 		if err != nil {
 			response.Refusal = err.Error()
 		}
-		if report.Send(s, in.withReport(response, request.Report.Address)) != nil {
+		if exchange.Send(s, in.withReport(response, request.Report.Address)) != nil {
 			return
 		}
 	}

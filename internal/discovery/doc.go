@@ -9,7 +9,8 @@
 //
 //   - Package state has the phase, the transitions, and what an instance knows.
 //   - Package rules has the decisions that prevent a second cluster.
-//   - Package report has the messages between instances.
+//   - Package report has the reports in which instances describe themselves.
+//   - Package exchange has the messages that carry the reports.
 //   - Package list keeps the answers of Discover, and tells what they prove.
 //   - Package dir manages an instance's directory, and reads and writes the record for the next process.
 //   - Package record has the format of that record.

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
@@ -138,7 +140,7 @@ func (in *Instance) reportLocked() *report.Report {
 }
 
 // observe takes in the report of a message.
-func (in *Instance) observe(m *report.Message) {
+func (in *Instance) observe(m *exchange.Message) {
 	r := m.Report
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -149,7 +151,7 @@ func (in *Instance) observe(m *report.Message) {
 	now := in.now()
 	in.contactLocked(r.Address) // so that forgetContactsLocked finds the peer
 	before := in.state.ReportFrom(now, r.Address)
-	isLatest := in.state.Hear(now, m)
+	isLatest := in.state.Hear(now, &state.Message{Report: r, ListsYou: m.ListsYou, ListsYourCluster: m.ListsYourCluster, Promise: m.Promise})
 	if !isLatest {
 		return
 	}

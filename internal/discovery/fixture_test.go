@@ -16,6 +16,7 @@ import (
 	"github.com/benbjohnson/clock"
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
@@ -115,17 +116,17 @@ func (in *testInstance) settle(hosts ...int) {
 // ask exchanges reports with each host.
 func (in *testInstance) ask(hosts ...int) {
 	for _, address := range addrs(hosts...) {
-		_, _ = in.call(in.Ctx, address, report.Message{}) // the instance records a failure
+		_, _ = in.call(in.Ctx, address, exchange.Message{}) // the instance records a failure
 	}
 }
 
 // hear delivers a report whose sender lists the instance.
 func (in *testInstance) hear(r *report.Report) {
-	in.observe(&report.Message{Report: r, ListsYou: true})
+	in.observe(&exchange.Message{Report: r, ListsYou: true})
 	synctest.Wait()
 }
 
-func (in *testInstance) report() *report.Report { return in.withReport(report.Message{}, "").Report }
+func (in *testInstance) report() *report.Report { return in.withReport(exchange.Message{}, "").Report }
 
 // follow has the instance adopt the cluster of a leader, by a list of itself and all members.
 func (in *testInstance) follow(leader *report.Report) {
@@ -144,7 +145,7 @@ func (in *testInstance) follow(leader *report.Report) {
 // invite has the instance host a replica of the cluster that it follows.
 func (in *testInstance) invite(id uint64, leader *report.Report) *fakeReplica {
 	in.t.Helper()
-	require.NoError(in.t, in.acceptInvitation(&report.Invitation{Replica: id}, leader))
+	require.NoError(in.t, in.acceptInvitation(&exchange.Invitation{Replica: id}, leader))
 	return in.requireReplica()
 }
 

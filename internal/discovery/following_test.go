@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
@@ -49,7 +50,7 @@ func TestTransitionsTakeEffect(t *testing.T) {
 		{"a voter's list names only a rival", voter, func(in *testInstance) {
 			time.Sleep(timing.MaxAnswerAge)
 			in.settle(3, 4)
-			in.observe(&report.Message{Report: rival})
+			in.observe(&exchange.Message{Report: rival})
 		}, true},
 		{"a voter proposes", voter, func(in *testInstance) {
 			time.Sleep(timing.MaxAnswerAge)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
@@ -111,7 +112,7 @@ func TestRivalThatFallsSilentIsNotForgotten(t *testing.T) {
 		rival.Uptime = time.Hour
 		rival.ListedFor = listedFor
 		a.answer(listed...)
-		a.observe(&report.Message{Report: rival})
+		a.observe(&exchange.Message{Report: rival})
 		a.settle(1)
 		return a
 	}
@@ -165,7 +166,7 @@ func TestNewProcessOfAnOldVoterIsNotForgotten(t *testing.T) {
 			ended := map[uint64]report.Sighting{2: {Age: time.Hour, Ended: true}}
 			a.hear(&report.Report{Address: addr(3), Cluster: c, ListedFor: time.Hour, List: listOf(1, 1).Digest, Sightings: ended})
 		},
-		"by an instance that has not adopted its cluster": func(a *testInstance) { a.observe(&report.Message{Report: resumed}) },
+		"by an instance that has not adopted its cluster": func(a *testInstance) { a.observe(&exchange.Message{Report: resumed}) },
 		"while its replica is still opening":              func(a *testInstance) { a.hear(withAge(voterReport(c, 2), age)) },
 	} {
 		for _, restarts := range []bool{false, true} {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/members"
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
@@ -67,7 +68,7 @@ func (in *Instance) isAvailableLocked() bool {
 }
 
 // acceptInvitation starts the replica that the leader, whose report is from, has added for this instance.
-func (in *Instance) acceptInvitation(inv *report.Invitation, from *report.Report) error {
+func (in *Instance) acceptInvitation(inv *exchange.Invitation, from *report.Report) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	switch c := in.state.Cluster(); {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
@@ -158,7 +159,7 @@ func (l *leadership) take(ctx context.Context, s plan.Step) error {
 	case plan.StepInvite:
 		return l.invite(ctx, s.Address)
 	case plan.StepPromote:
-		_, err := in.call(ctx, s.Address, report.Message{Promote: s.ID})
+		_, err := in.call(ctx, s.Address, exchange.Message{Promote: s.ID})
 		l.promotedAt[s.ID] = cmp.Or(l.promotedAt[s.ID], in.Uptime())
 		return err
 	case plan.StepRetire:
@@ -167,7 +168,7 @@ func (l *leadership) take(ctx context.Context, s plan.Step) error {
 			in.retire(l.hosted.Cluster, s.ID)
 			return nil
 		}
-		_, err := in.call(ctx, s.Address, report.Message{Retire: s.ID})
+		_, err := in.call(ctx, s.Address, exchange.Message{Retire: s.ID})
 		return err
 	}
 	in.mu.Lock()
@@ -179,13 +180,13 @@ func (l *leadership) take(ctx context.Context, s plan.Step) error {
 // invite adds a member for the instance at address, and asks that instance to host it. If it does not, the next plan
 // removes the member.
 func (l *leadership) invite(ctx context.Context, address string) error {
-	switch response, err := l.in.call(ctx, address, report.Message{}); { // its last report may be seconds old
+	switch response, err := l.in.call(ctx, address, exchange.Message{}); { // its last report may be seconds old
 	case err != nil:
 		return err
 	case !response.Report.Available || !response.Report.Follows(l.hosted.Cluster):
 		return errors.New("it is no longer available")
 	}
-	inv := new(report.Invitation)
+	inv := new(exchange.Invitation)
 	_, _ = rand.Read(inv.DiskID[:]) // it never fails
 	var err error
 	inv.Replica, err = l.replica.Roster().AddUnderNewID(ctx, address, inv.DiskID)
@@ -195,7 +196,7 @@ func (l *leadership) invite(ctx context.Context, address string) error {
 	if _, err := l.announceMembers(ctx); err != nil {
 		return err
 	}
-	_, err = l.in.call(ctx, address, report.Message{Invitation: inv})
+	_, err = l.in.call(ctx, address, exchange.Message{Invitation: inv})
 	return err
 }
 

@@ -9,7 +9,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/link"
 )
@@ -92,7 +92,7 @@ func (d *linkDialer) dial(ctx context.Context) (link.Stream, error) {
 		changed := in.Changed.Wait()
 		in.mu.Lock()
 		lifetime := in.lifetime.ctx
-		request := report.LinkRequest{Address: in.state.Address()}
+		request := exchange.LinkRequest{Address: in.state.Address()}
 		target := ""
 		if voters := in.state.Cluster().Voters(); in.state.IsEstablished() && len(voters) > 0 {
 			request.Cluster = in.state.Cluster().ID
@@ -122,11 +122,11 @@ func (in *Instance) DialHosted(ctx context.Context) (link.Stream, error) {
 	if c == nil {
 		return nil, state.ErrAbandoned
 	}
-	return in.openLink(ctx, lifetime, address, &report.LinkRequest{Address: address, Cluster: c.ID})
+	return in.openLink(ctx, lifetime, address, &exchange.LinkRequest{Address: address, Cluster: c.ID})
 }
 
 // openLink opens a link to the replica at address, which lasts at most until lifetime ends.
-func (in *Instance) openLink(ctx, lifetime context.Context, address string, request *report.LinkRequest) (link.Stream, error) {
+func (in *Instance) openLink(ctx, lifetime context.Context, address string, request *exchange.LinkRequest) (link.Stream, error) {
 	if address == request.Address {
 		clientEnd, serverEnd := link.Pipe()
 		if !in.Go(func() { in.serveLink(request, serverEnd) }) {
@@ -138,7 +138,7 @@ func (in *Instance) openLink(ctx, lifetime context.Context, address string, requ
 	if err != nil {
 		return nil, err
 	}
-	if err := report.Send(s, report.Message{Link: request}); err != nil {
+	if err := exchange.Send(s, exchange.Message{Link: request}); err != nil {
 		s.Close()
 		return nil, err
 	}
@@ -157,7 +157,7 @@ func (l boundLink) Close() {
 }
 
 // serveLink connects a client's link to the hosted replica, or closes it if there is none in the requested cluster.
-func (in *Instance) serveLink(request *report.LinkRequest, s link.Stream) {
+func (in *Instance) serveLink(request *exchange.LinkRequest, s link.Stream) {
 	defer s.Close()
 	in.mu.Lock()
 	h := in.hosted

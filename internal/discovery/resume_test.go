@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -208,7 +209,7 @@ func TestRulesOfPromises(t *testing.T) {
 	runInBubble(t, "promise_is_to_process", func(t *testing.T, f *fixture) {
 		a := newRestartable(f).restart(time.Minute)
 		a.ask(2)
-		late := a.witness.withReport(report.Message{}, addr(1))
+		late := a.witness.withReport(exchange.Message{}, addr(1))
 		require.NotNil(t, late.Promise)
 		a.restart(0).answer(1, 2)
 		a.observe(&late)
@@ -273,7 +274,7 @@ func TestRulesOfAWitness(t *testing.T) {
 		a := newRestartable(f).restart(time.Minute)
 		a.answer(1, 3)
 		for _, isResuming := range []bool{true, false} { // it then joins anew
-			a.observe(&report.Message{Report: a.leader, ListsYou: true, Promise: &report.Promise{Instance: a.state.ID, Following: time.Second}})
+			a.observe(&exchange.Message{Report: a.leader, ListsYou: true, Promise: &report.Promise{Instance: a.state.ID, Following: time.Second}})
 			time.Sleep(a.times.Settle)
 			require.Equal(t, isResuming, a.report().Resuming)
 			require.Empty(t, a.opened)

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
-	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
@@ -41,7 +41,7 @@ type rollout struct {
 	turn      int                // counts the rounds
 	passAt    time.Duration      // the end of the wait; 0 until the list names this instance
 	holdUntil time.Duration      // the end of the wait since the last sign of a quorum or a mismatch
-	stalled   bool               // see report.Message
+	stalled   bool               // see exchange.Message
 }
 
 func (ro *rollout) start() { ro.outcomes = make(map[string]outcome) }
@@ -87,7 +87,7 @@ func (ro *rollout) silentAddresses(ownAddress string, now time.Duration) (silent
 }
 
 // noteMessage takes in a request or response from address.
-func (ro *rollout) noteMessage(address string, m *report.Message, now time.Duration) {
+func (ro *rollout) noteMessage(address string, m *exchange.Message, now time.Duration) {
 	r := m.Report
 	hasOtherAddress := r != nil && r.Address != "" && r.Address != address
 	switch {
@@ -202,7 +202,7 @@ func (in *Instance) noteDialError(ctx context.Context, address string, err error
 }
 
 // noteMessage passes a request or response from address to the probe.
-func (in *Instance) noteMessage(address string, m *report.Message) {
+func (in *Instance) noteMessage(address string, m *exchange.Message) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.rollout.noteMessage(address, m, in.Uptime())

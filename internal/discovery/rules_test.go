@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
@@ -167,7 +168,7 @@ func TestRulesOfKnownClusters(t *testing.T) {
 		a.follow(leaderReport(clusterOf(1, 1, 2), 2))
 		a.settle(1, 2)
 		// Neither instance lists the other, so only its cluster shows that host 4 is of this deployment.
-		a.observe(&report.Message{Report: voterReport(clusterOf(2, 1, 3, 4), 4)})
+		a.observe(&exchange.Message{Report: voterReport(clusterOf(2, 1, 3, 4), 4)})
 		require.ErrorContains(t, a.offer(proposedBy(3, 2), a.report()), addr(4)+" is running, but is missing")
 	})
 	runInBubble(t, "a recent quorum forbids a founding", func(t *testing.T, f *fixture) {
@@ -238,7 +239,7 @@ func TestRulesOfDepartures(t *testing.T) {
 		a := f.open(1)
 		a.follow(leaderReport(clusterOf(1, 1, 2), 2))
 		a.settle(1)
-		_, err := a.call(t.Context(), addr(2), report.Message{})
+		_, err := a.call(t.Context(), addr(2), exchange.Message{})
 		require.ErrorContains(t, err, "refused")
 		a.requireWaitsFor(2)
 	})

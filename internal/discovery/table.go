@@ -5,13 +5,14 @@ import (
 	"context"
 	"slices"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
 // A Table shows the instances to an operator.
 type Table struct {
-	Rows  []report.Row      // sorted by name
+	Rows  []exchange.Row    // sorted by name
 	Names map[uint64]string // by client number and by replica ID, including those of recent members
 	Self  string            // this instance's name
 }
@@ -29,7 +30,7 @@ func (in *Instance) Table(ctx context.Context) Table {
 }
 
 // table takes in the labels of the rows, and gives each instance a name that no other has.
-func (n *hostnames) table(rows []report.Row, self namedAddress) Table {
+func (n *hostnames) table(rows []exchange.Row, self namedAddress) Table {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	sharers := make(map[string]int)
@@ -53,13 +54,13 @@ func (n *hostnames) table(rows []report.Row, self namedAddress) Table {
 			t.Names[r.Client] = t.Rows[i].Name
 		}
 	}
-	slices.SortFunc(t.Rows, func(a, b report.Row) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(t.Rows, func(a, b exchange.Row) int { return cmp.Compare(a.Name, b.Name) })
 	return t
 }
 
 // leaderRows asks another instance that leads, or returns nil. It is no exchange, whose failure would count against the
 // leader.
-func (in *Instance) leaderRows(ctx context.Context) (rows []report.Row) {
+func (in *Instance) leaderRows(ctx context.Context) (rows []exchange.Row) {
 	in.mu.Lock()
 	leader := in.state.Leader()
 	found := in.hasLeaderLocked() && !in.state.IsLeader()
@@ -77,20 +78,20 @@ func (in *Instance) leaderRows(ctx context.Context) (rows []report.Row) {
 
 // rowsAt asks the instance at address for its knownRows, or returns nil. It needs no timeout, since a stream closes when
 // its other end falls silent.
-func (in *Instance) rowsAt(ctx context.Context, address string) []report.Row {
+func (in *Instance) rowsAt(ctx context.Context, address string) []exchange.Row {
 	s, err := in.dial(ctx, address)
 	if err != nil {
 		return nil
 	}
 	defer s.Close()
 	defer context.AfterFunc(ctx, s.Close)()
-	_ = report.Send(s, report.Message{Table: true}) // after a failure here or below, there are no rows
-	response, _ := report.Receive[report.Message](s, report.MaxMessageBytes)
+	_ = exchange.Send(s, exchange.Message{Table: true}) // after a failure here or below, there are no rows
+	response, _ := exchange.Receive[exchange.Message](s, exchange.MaxMessageBytes)
 	return response.Rows
 }
 
 // knownRows describes the instances without asking any.
-func (in *Instance) knownRows() (rows []report.Row) {
+func (in *Instance) knownRows() (rows []exchange.Row) {
 	var clients map[string]uint64
 	if r := in.Hosted(); r != nil {
 		clients = r.ClientNumbers()
@@ -109,7 +110,7 @@ func (in *Instance) knownRows() (rows []report.Row) {
 	for address, m := range all {
 		r := in.reportFromLocked(address)
 		l := in.names.at(address)
-		row := report.Row{Label: l, Address: address, Client: clients[l.Key], Answers: r != nil}
+		row := exchange.Row{Label: l, Address: address, Client: clients[l.Key], Answers: r != nil}
 		if r == nil || !hasLostReplica(r, c, m.ID) {
 			row.Replica = m.ID
 			row.Voting = m.Voting

@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 )
 
@@ -23,7 +24,7 @@ func TestRowOfAVoterThatReportsNoReplica(t *testing.T) {
 			in := f.open(2)
 			in.follow(leaderReport(present, 1))
 			in.hear(&report.Report{Address: addr(3), Groups: 1, Cluster: c.follows})
-			want := report.Row{Address: addr(3), Answers: true, Replica: c.replica, Voting: c.replica != 0}
+			want := exchange.Row{Address: addr(3), Answers: true, Replica: c.replica, Voting: c.replica != 0}
 			require.Contains(t, in.knownRows(), want)
 		})
 	}

@@ -8,7 +8,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
@@ -52,8 +52,8 @@ func (e *Endpoint) CallLeader(ctx context.Context, call json.RawMessage, out io.
 // sendCall sends a call over s, copies its output to out, and returns its result.
 func sendCall(ctx context.Context, s *peer.Stream, call json.RawMessage, out io.Writer) error {
 	defer context.AfterFunc(ctx, s.Close)()
-	s.SetReceiveLimit(report.MaxMessageBytes)
-	if report.Send(s, report.Message{Call: call}) != nil {
+	s.SetReceiveLimit(exchange.MaxMessageBytes)
+	if exchange.Send(s, exchange.Message{Call: call}) != nil {
 		return interrupted(ctx)
 	}
 	for {
@@ -132,7 +132,7 @@ func sendResult(s *peer.Stream, err error) error {
 type outputWriter struct{ s *peer.Stream }
 
 func (w outputWriter) Write(p []byte) (n int, err error) {
-	for part := range slices.Chunk(p, report.MaxMessageBytes-1) {
+	for part := range slices.Chunk(p, exchange.MaxMessageBytes-1) {
 		if err := w.s.Send(append([]byte{frameOutput}, part...)); err != nil {
 			return n, err
 		}

@@ -6,13 +6,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/testing/reporttest"
 )
 
 func TestForwardedOutputIsSplitIntoFrames(t *testing.T) {
-	const size = 2*report.MaxMessageBytes + 1
+	const size = 2*exchange.MaxMessageBytes + 1
 	s := reporttest.StreamFrom(t, func(s *peer.Stream) {
 		_, _ = outputWriter{s}.Write(make([]byte, size))
 		_ = s.Send([]byte{frameResult, '{', '}'})

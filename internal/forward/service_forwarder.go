@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
@@ -132,7 +132,7 @@ func (f *ServiceForwarder) attempt(ctx context.Context, call *serviceCall, reque
 		return serviceAttempt{err: err}
 	}
 	body, err := request()
-	if limit := report.MaxMessageBytes / 2; len(body) > limit { // the voter would close the stream, which other callers share
+	if limit := exchange.MaxMessageBytes / 2; len(body) > limit { // the voter would close the stream, which other callers share
 		err = fmt.Errorf("%w: the request has %d bytes, and must have at most %d", errs.ErrInvalid, len(body), limit)
 	}
 	if err != nil {

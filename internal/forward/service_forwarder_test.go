@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
@@ -119,7 +119,7 @@ func TestForwarderSendsNothing(t *testing.T) {
 		require.ErrorContains(t, err, "can forward the call to no voter")
 	})
 	runOnTestbed(t, "the request is too large", func(t *testing.T, b *testbed) {
-		request := func() (json.RawMessage, error) { return json.Marshal(make([]byte, report.MaxMessageBytes)) }
+		request := func() (json.RawMessage, error) { return json.Marshal(make([]byte, exchange.MaxMessageBytes)) }
 		_, err := b.forwarderTo("ours", succeed).Forward(t.Context(), RetryNever, request)
 		require.ErrorIs(t, err, errs.ErrInvalid)
 	})

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
@@ -27,7 +27,7 @@ func (e *Endpoint) serveServiceStream(clusterID string, s *peer.Stream) {
 	context.AfterFunc(ctx, s.Close)
 	var cancels sync.Map // by ID
 	for {
-		f, err := report.Receive[serviceFrame](s, report.MaxMessageBytes)
+		f, err := exchange.Receive[serviceFrame](s, exchange.MaxMessageBytes)
 		if err != nil {
 			return
 		}

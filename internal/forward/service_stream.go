@@ -8,7 +8,7 @@ import (
 	"io"
 	"sync"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
@@ -69,7 +69,7 @@ func (s *serviceStream) readResponses(ctx context.Context) error {
 	defer s.Close()
 	defer context.AfterFunc(ctx, s.Close)()
 	for {
-		f, err := report.Receive[serviceFrame](s.Stream, peer.MaxPayload) // a response grows with the number of lost holds
+		f, err := exchange.Receive[serviceFrame](s.Stream, peer.MaxPayload) // a response grows with the number of lost holds
 		if err != nil {
 			return err
 		}
@@ -125,7 +125,7 @@ func (f serviceFrame) result() (json.RawMessage, error) {
 }
 
 func sendOrClose(s *peer.Stream, f serviceFrame) {
-	if report.Send(s, f) != nil {
+	if exchange.Send(s, f) != nil {
 		s.Close()
 	}
 }

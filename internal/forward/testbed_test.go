@@ -14,7 +14,7 @@ import (
 	"github.com/benbjohnson/clock"
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -119,7 +119,7 @@ func (in *fakeInstance) host(clusterID string, call func(context.Context, json.R
 }
 
 func (in *fakeInstance) serveStream(s *peer.Stream) {
-	if request, err := report.ReceiveRequest(s); err == nil {
+	if request, err := exchange.ReceiveRequest(s); err == nil {
 		in.Serve(request.Call, s)
 	}
 }

@@ -1,5 +1,5 @@
-// Package report defines the messages between instances, and sends them over a stream. Nearly every message carries a
-// [Report], in which its sender describes itself.
+// Package report defines what instances tell each other, above all the [Report] in which an instance describes itself. Package
+// exchange sends these values.
 //
-// The messages travel as JSON between different releases, so their keys must not change.
+// They travel as JSON between different releases, so their keys must not change.
 package report

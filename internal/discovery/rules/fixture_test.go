@@ -78,7 +78,7 @@ func check[Decision any](t *testing.T, base func(*instance), rule func(*instance
 type instance struct {
 	*state.State
 	now      state.Time
-	inbox    map[int]*report.Message // by host; they arrive just before the rule is applied
+	inbox    map[int]*state.Message // by host; they arrive just before the rule is applied
 	proposal *report.Proposal
 }
 
@@ -86,7 +86,7 @@ func newInstance() *instance {
 	in := &instance{
 		State: state.New(state.Config{ID: "this process", Groups: 1, Times: times, NameOf: report.Label{}.At}),
 		now:   state.Time{Uptime: time.Second, Lease: 24 * time.Hour, Wall: time.Unix(1e9, 0)},
-		inbox: make(map[int]*report.Message),
+		inbox: make(map[int]*state.Message),
 	}
 	in.SetAddress(in.now, addr(1))
 	in.Pause.ServesUntil = math.MaxInt64
@@ -138,10 +138,10 @@ func (in *instance) promise(n int, process string) {
 }
 
 // message returns the next message from host n. By default, its sender follows no cluster, and has this instance's list.
-func (in *instance) message(n int) *report.Message {
+func (in *instance) message(n int) *state.Message {
 	if in.inbox[n] == nil {
 		r := &report.Report{Address: addr(n), Groups: 1, Quiet: time.Hour, Clock: 1}
-		in.inbox[n] = &report.Message{Report: r, ListsYou: true, ListsYourCluster: true}
+		in.inbox[n] = &state.Message{Report: r, ListsYou: true, ListsYourCluster: true}
 	}
 	return in.inbox[n]
 }

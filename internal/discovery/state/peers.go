@@ -37,8 +37,16 @@ func (s *State) PeerAt(address string) *Peer {
 	return s.Peers[address]
 }
 
+// A Message has the fields of an exchange.Message that describe its sender.
+type Message struct {
+	Report           *report.Report
+	ListsYou         bool
+	ListsYourCluster bool
+	Promise          *report.Promise
+}
+
 // Hear keeps m as the latest message of its sender, unless a later message has overtaken m on another stream.
-func (s *State) Hear(now Time, m *report.Message) (isLatest bool) {
+func (s *State) Hear(now Time, m *Message) (isLatest bool) {
 	r := m.Report
 	p := s.PeerAt(r.Address)
 	isOutdated := p.Report != nil && p.Report.Instance == r.Instance && p.Report.Seq > r.Seq

@@ -13,7 +13,7 @@ import (
 func TestOvertakenMessageIsDropped(t *testing.T) {
 	s := inPhase(Searching)
 	hear := func(process string, seq uint64) bool {
-		return s.Hear(now, &report.Message{Report: &report.Report{Address: addr(2), Instance: process, Seq: seq}})
+		return s.Hear(now, &Message{Report: &report.Report{Address: addr(2), Instance: process, Seq: seq}})
 	}
 	require.True(t, hear("first", 2))
 	require.True(t, hear("first", 4))
@@ -25,7 +25,7 @@ func TestOvertakenMessageIsDropped(t *testing.T) {
 func TestHasLeader(t *testing.T) {
 	leaderHasNoQuorum := func(s *State) {
 		r := voterReport(own, 2)
-		s.Hear(now, &report.Message{Report: r})
+		s.Hear(now, &Message{Report: r})
 		s.Learn(now, r)
 	}
 	failedAt := func(at time.Duration) func(*State) {

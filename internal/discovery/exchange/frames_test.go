@@ -1,4 +1,4 @@
-package report_test
+package exchange_test
 
 import (
 	"strings"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
@@ -14,23 +15,23 @@ import (
 
 func TestOnlyTheResponseToAProposalMayBeLarge(t *testing.T) {
 	large := func(s *peer.Stream) {
-		_ = report.Send(s, report.Message{Refusal: strings.Repeat("x", report.MaxMessageBytes)})
+		_ = exchange.Send(s, exchange.Message{Refusal: strings.Repeat("x", exchange.MaxMessageBytes)})
 	}
-	_, err := report.ReceiveRequest(reporttest.StreamFrom(t, large))
+	_, err := exchange.ReceiveRequest(reporttest.StreamFrom(t, large))
 	require.ErrorContains(t, err, "too long")
-	_, err = report.ReceiveResponse(reporttest.StreamFrom(t, large), report.Message{})
+	_, err = exchange.ReceiveResponse(reporttest.StreamFrom(t, large), exchange.Message{})
 	require.ErrorContains(t, err, "too long")
-	_, err = report.ReceiveResponse(reporttest.StreamFrom(t, large), report.Message{Proposal: new(report.Proposal)})
+	_, err = exchange.ReceiveResponse(reporttest.StreamFrom(t, large), exchange.Message{Proposal: new(report.Proposal)})
 	require.NoError(t, err)
 }
 
 func TestLinkCarriesTheLargestEntry(t *testing.T) {
 	s := reporttest.StreamFrom(t, func(s *peer.Stream) {
-		_ = report.Send(s, report.Message{Link: new(report.LinkRequest)})
+		_ = exchange.Send(s, exchange.Message{Link: new(exchange.LinkRequest)})
 		_ = s.Send(make([]byte, 2+limits.MaxClientEntry))
-		_ = s.Send(make([]byte, report.MaxClientFrameBytes+1))
+		_ = s.Send(make([]byte, exchange.MaxClientFrameBytes+1))
 	})
-	_, err := report.ReceiveRequest(s)
+	_, err := exchange.ReceiveRequest(s)
 	require.NoError(t, err)
 	_, err = s.Receive()
 	require.NoError(t, err)

@@ -1,4 +1,4 @@
-package report
+package exchange
 
 import (
 	"encoding/json"
@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -16,8 +17,8 @@ import (
 
 func TestGoldenMessage(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 6, time.UTC)
-	c := &Cluster{ID: "founding", Start: at.UnixMilli(), Version: 1, Members: []Member{{ID: 2, Address: "a:1", Voting: true}}}
-	sum := &Summary{
+	c := &report.Cluster{ID: "founding", Start: at.UnixMilli(), Version: 1, Members: []report.Member{{ID: 2, Address: "a:1", Voting: true}}}
+	sum := &report.Summary{
 		ClusterID: "cluster", Level: 3, Errors: map[uint64]string{4: "error"},
 		Health: locktype.Health{
 			Level: locktype.HealthDegraded, Summary: "summary", Since: at, Voters: 5, Reachable: 6, Spare: 7,
@@ -26,18 +27,18 @@ func TestGoldenMessage(t *testing.T) {
 		Groups: []locktype.GroupStatus{{Leader: 9, Term: 10, Applied: 11, Locks: 12, Token: 1<<60 + 1, Waiting: 13, Grants: 14, Queued: 15, Snapshot: 16, SnapshotAt: at}},
 	}
 	testenv.RequireReleasedJSON(t, "testdata/message-6691710f.json", Message{
-		Report: &Report{
+		Report: &report.Report{
 			Instance: "sender", Seq: 17, Revision: 18, Address: "c:1", Zone: "zone", Uptime: time.Hour, Groups: 19, Level: 20,
 			Leaving: true, Available: true, CannotFound: true, Cluster: c,
-			Replica: &ReplicaState{
+			Replica: &report.ReplicaState{
 				ID: 21, Retiring: true, Drained: true, Summary: sum,
-				RaftState: RaftState{Ready: true, Quorum: true, Leader: 22, Voters: map[uint64]string{23: "d:1"}},
+				RaftState: report.RaftState{Ready: true, Quorum: true, Leader: 22, Voters: map[uint64]string{23: "d:1"}},
 			},
-			Sightings: map[uint64]Sighting{24: {Age: time.Minute, List: "member's digest", Ended: true}},
+			Sightings: map[uint64]report.Sighting{24: {Age: time.Minute, List: "member's digest", Ended: true}},
 			List:      "digest", ListSize: 25, Quiet: time.Second, Obstacle: "obstacle", Waiting: "waiting",
 		},
 		ListsYou:   true,
-		Proposal:   &Proposal{Cluster: c, Instance: "receiver", Revision: 26, Grace: 27 * time.Second},
+		Proposal:   &report.Proposal{Cluster: c, Instance: "receiver", Revision: 26, Grace: 27 * time.Second},
 		Invitation: &Invitation{Replica: 28, DiskID: peer.DiskID{0: 0xab, 15: 0xcd}},
 		Retire:     29,
 		Promote:    30,
