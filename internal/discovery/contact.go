@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
 // A contact is a peer, with the stream to it. Instance.mu guards it, and its times are uptimes.
@@ -151,7 +152,7 @@ func (in *Instance) call(ctx context.Context, address string, request exchange.M
 		return response, err
 	}
 	if response.Refusal != "" {
-		return response, errors.New(peer.Printable(response.Refusal))
+		return response, errors.New(printable.Escape(response.Refusal))
 	}
 	return response, nil
 }

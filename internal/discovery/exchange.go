@@ -8,7 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
@@ -126,7 +126,7 @@ func (in *Instance) reportLocked() *report.Report {
 	r.Waiting = in.waiting
 	r.SecretCount = in.cfg.Engine.Auth.SecretCount()
 	if in.state.HostErr != nil {
-		r.HostErr = peer.Printable(in.state.HostErr.Error())
+		r.HostErr = printable.Escape(in.state.HostErr.Error())
 	}
 	in.names.learn(r, in.state.Cluster(), in.state.Address())
 	lacksLeader := r.Cluster != nil && !in.state.HasLeader(now)

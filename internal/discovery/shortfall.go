@@ -12,7 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
 // This file finds out whether a cluster has fewer voters than its listed instances allow. The leader removes a voter that
@@ -172,7 +172,7 @@ func (in *Instance) describeNonVoterLocked(r *report.Report) health.Message {
 		return health.Message{
 			Problem: name + " cannot host a replica",
 			Step:    "Replace that instance, or give it a writable Dir or TMPDIR with free space",
-			Details: "its last replica has failed: " + peer.Printable(r.HostErr),
+			Details: "its last replica has failed: " + printable.Escape(r.HostErr),
 		}
 	case r.Leaving:
 		return health.Message{Problem: name + " has not finished shutting down", Step: "Find out why that instance does not exit, or keeps restarting"}

@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
 // This file describes the listed addresses from which an instance has no report. No decision depends on it.
@@ -47,7 +48,7 @@ func (in *Instance) describeSilenceLocked(addresses []string) health.Message {
 	if i := slices.IndexFunc(addresses, respondsWithError); i >= 0 { // it comes first, since a restart would not help
 		err := in.exchangeErrorLocked(addresses[i])
 		m := health.Message{
-			Problem: in.nameOf(addresses[i]) + " responds with an error: " + peer.Printable(err.Error()),
+			Problem: in.nameOf(addresses[i]) + " responds with an error: " + printable.Escape(err.Error()),
 			Step:    stepForError(err),
 		}
 		if len(silent) > 0 {
@@ -57,7 +58,7 @@ func (in *Instance) describeSilenceLocked(addresses []string) health.Message {
 	}
 	m := health.Message{Problem: health.DescribeSilence(silent)}
 	if err := in.exchangeErrorLocked(addresses[0]); err != nil {
-		m.Details = peer.Printable(silent[0] + ": " + describeExchangeError(err) + listenHint(addresses[0], err))
+		m.Details = printable.Escape(silent[0] + ": " + describeExchangeError(err) + listenHint(addresses[0], err))
 	}
 	return m
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/locktype"
 )
@@ -206,7 +206,7 @@ func (in *Instance) foundingObstacleLocked() (health.Cause, string) {
 			return health.BadList, health.Message{
 				Problem: "a cluster is running at " + in.nameOf(address) + ", but has a different discovery list",
 				Step:    health.ListAdvice,
-				Details: "it may belong to another deployment, and has the voters " + peer.Printable(list.Abbreviate(slices.Sorted(maps.Values(r.Cluster.Voters())))),
+				Details: "it may belong to another deployment, and has the voters " + printable.Escape(list.Abbreviate(slices.Sorted(maps.Values(r.Cluster.Voters())))),
 			}.String()
 		default:
 			return health.BadList, health.Advise("a cluster is running at "+in.nameOf(address)+", whose discovery list lacks this instance", health.ListAdvice)
@@ -229,10 +229,10 @@ func (in *Instance) foundingObstacleLocked() (health.Cause, string) {
 		}
 		return health.NoCluster, in.silenceObstacleLocked(silent)
 	case r.Waiting != "":
-		return cause, peer.Printable(r.Waiting)
+		return cause, printable.Escape(r.Waiting)
 	}
 	if obstacle := rules.Obstacle(in.state, in.now()); obstacle != "" {
-		return cause, in.nameOf(in.state.Address()) + ": " + peer.Printable(obstacle)
+		return cause, in.nameOf(in.state.Address()) + ": " + printable.Escape(obstacle)
 	}
 	return cause, "the instances are agreeing to bootstrap a new cluster"
 }
@@ -247,7 +247,7 @@ func (in *Instance) joinObstacleLocked() (health.Cause, string) {
 	}
 	for _, address := range in.state.List.Addresses {
 		if r := in.reportFromLocked(address); r != nil && r.Waiting != "" {
-			return health.NoCluster, peer.Printable(r.Waiting)
+			return health.NoCluster, printable.Escape(r.Waiting)
 		}
 	}
 	m := health.Message{Problem: "no running cluster responds"}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
 // A Table shows the instances to an operator.
@@ -42,7 +42,7 @@ func (n *hostnames) table(rows []exchange.Row, self namedAddress) Table {
 		if host != "" && sharers[host] > 1 {
 			host += "@" + address
 		}
-		return peer.Printable(cmp.Or(host, address))
+		return printable.Escape(cmp.Or(host, address))
 	}
 	t := Table{Rows: rows, Names: make(map[uint64]string), Self: name(self.Clean().Host, self.address)}
 	for id, r := range n.byReplica {

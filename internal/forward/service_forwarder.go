@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
@@ -190,7 +190,7 @@ func (f *ServiceForwarder) chooseLocked(call *serviceCall) (*serviceStream, erro
 		case v == nil || isFailureOld:
 			undialed = append(undialed, address)
 		case v.err != nil:
-			cause = peer.Printable(fmt.Sprintf("%s: %v", f.endpoint.Router.NameOf(address), v.err))
+			cause = printable.Escape(fmt.Sprintf("%s: %v", f.endpoint.Router.NameOf(address), v.err))
 		case v.stream == nil:
 			isDialing = true
 		case chosen == nil || address == f.current:

@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
 // ErrNotServing is the error of a forwarded call that a replica has not begun, so that another may get it.
@@ -117,9 +118,9 @@ func (s *serviceStream) call(ctx context.Context, request json.RawMessage) (json
 func (f serviceFrame) result() (json.RawMessage, error) {
 	switch {
 	case f.Refused:
-		return nil, fmt.Errorf("%w: %s", ErrNotServing, peer.Printable(f.Error))
+		return nil, fmt.Errorf("%w: %s", ErrNotServing, printable.Escape(f.Error))
 	case f.Body == nil:
-		return nil, errors.New(peer.Printable(f.Error))
+		return nil, errors.New(printable.Escape(f.Error))
 	}
 	return f.Body, nil
 }

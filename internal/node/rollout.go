@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
 // ProbeRollout takes in whether the probe of a rolling update has found the node ready. It says why the probe should
@@ -60,7 +61,7 @@ func (r *Replica) findRefuser(ctx context.Context) (name string, err error) {
 	after := r.local.Observation()
 	for _, id := range slices.Sorted(maps.Keys(after.Unreachable)) {
 		if err := after.Unreachable[id]; alive[id] && mayBeRefusal(err) {
-			return peer.Printable(fmt.Sprintf("replica %d at %s", id, after.Addresses[id])), err
+			return printable.Escape(fmt.Sprintf("replica %d at %s", id, after.Addresses[id])), err
 		}
 	}
 	return "", nil

@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -157,7 +158,7 @@ func recoveryAdvice(lost *raft.LostQuorum) string {
 		where = "on " + lost.Address
 	}
 	if *lost != (raft.LostQuorum{}) {
-		step = peer.Printable("run `"+errs.BackupCommand(lost.Dir)+"` "+where) + " (or on the survivor with the newest log)"
+		step = printable.Escape("run `"+errs.BackupCommand(lost.Dir)+"` "+where) + " (or on the survivor with the newest log)"
 	}
 	return "Start the replicas that still have their disks, and keep their directories. " +
 		"If they are running, check the network: they may have a quorum without this replica. " +
@@ -178,7 +179,7 @@ func (p *Replica) describeNotAdded() string {
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(p.Unreachable)) {
-		text += fmt.Sprintf("; replica %d: %s", id, peer.Printable(p.Unreachable[id].Error()))
+		text += fmt.Sprintf("; replica %d: %s", id, printable.Escape(p.Unreachable[id].Error()))
 	}
 	return text
 }

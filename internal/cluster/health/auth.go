@@ -2,6 +2,7 @@ package health
 
 import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -40,7 +41,7 @@ func DescribeMismatch(m peer.Mismatch, other string) string {
 
 // DescribeRefuser says that the named process is part of the cluster, and that a connection to it has failed with err.
 func DescribeRefuser(other string, err error) string {
-	problem := "cannot connect to " + other + ": " + peer.Printable(err.Error())
+	problem := "cannot connect to " + other + ": " + printable.Escape(err.Error())
 	if m := peer.MismatchOf(err); m != 0 {
 		problem = m.Describe(other)
 	}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -56,7 +56,7 @@ func (o Obstacle) withDefaultDetails(details string) Obstacle {
 
 // DescribeHostFailure says why the last replica of this instance has failed.
 func DescribeHostFailure(err error) string {
-	return Advise("this instance's last replica has failed: "+peer.Printable(err.Error()), DirAdvice)
+	return Advise("this instance's last replica has failed: "+printable.Escape(err.Error()), DirAdvice)
 }
 
 // Wait returns what the instance waits for before it can take locks.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -136,7 +137,7 @@ func describeSpare(spare int) string {
 }
 
 func (p *Replica) nameOf(v locktype.ReplicaHealth) string {
-	name := fmt.Sprintf("replica %d at %s", v.ID, peer.Printable(v.Address))
+	name := fmt.Sprintf("replica %d at %s", v.ID, printable.Escape(v.Address))
 	if p.NameOf != nil {
 		return cmp.Or(p.NameOf(v.ID), name)
 	}
@@ -152,7 +153,7 @@ func (p *Replica) describeLost(v locktype.ReplicaHealth, now time.Time) string {
 		text += fmt.Sprintf(" unreachable for %v", ago)
 	}
 	if v.Err != nil {
-		text += ": " + peer.Printable(v.Err.Error())
+		text += ": " + printable.Escape(v.Err.Error())
 	}
 	return text
 }

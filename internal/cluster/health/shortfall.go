@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -23,9 +23,9 @@ func (s *Shortfall) AppliesTo(voters int) bool { return s != nil && voters < s.W
 func (s *Shortfall) Describe(voters int) string {
 	m := Parse(s.Reason)
 	return Message{
-		Problem: fmt.Sprintf("%s; the cluster should have %d voters, and has %d", peer.Printable(m.Problem), s.Wanted, voters),
-		Step:    peer.Printable(m.Step),
-		Details: peer.Printable(m.Details),
+		Problem: fmt.Sprintf("%s; the cluster should have %d voters, and has %d", printable.Escape(m.Problem), s.Wanted, voters),
+		Step:    printable.Escape(m.Step),
+		Details: printable.Escape(m.Details),
 	}.String()
 }
 

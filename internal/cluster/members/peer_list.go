@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 )
 
@@ -131,7 +131,7 @@ func (l *peerList) removableVoters(m raft.Membership) ([]uint64, error) {
 	errPrefix := fmt.Sprintf("replicas %v are voters, but are not in Peers", unlisted)
 	for _, id := range voters {
 		if id != l.ReplicaID() && isRunning(id) && !slices.Contains(unlisted, id) && !sameAddresses(l.peers, lists[id]) {
-			return nil, fmt.Errorf("%s: restart the replica at %s with the same Peers and software version as this replica", errPrefix, peer.Printable(m.Member(id).Address))
+			return nil, fmt.Errorf("%s: restart the replica at %s with the same Peers and software version as this replica", errPrefix, printable.Escape(m.Member(id).Address))
 		}
 	}
 	switch i := slices.IndexFunc(unlisted, isRunning); {
@@ -140,7 +140,7 @@ func (l *peerList) removableVoters(m raft.Membership) ([]uint64, error) {
 	case !isQuorum(len(voters)-len(unlisted), len(voters)):
 		return nil, fmt.Errorf("%s, and the quorum needs them: run `quorumlock members remove %d` while that replica is still running", errPrefix, unlisted[i])
 	default:
-		return nil, fmt.Errorf("%s, and replica %d still runs at %s: stop it", errPrefix, unlisted[i], peer.Printable(m.Member(unlisted[i]).Address))
+		return nil, fmt.Errorf("%s, and replica %d still runs at %s: stop it", errPrefix, unlisted[i], printable.Escape(m.Member(unlisted[i]).Address))
 	}
 }
 

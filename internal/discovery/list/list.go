@@ -12,7 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
 // sampleChanges is the number of changes without a pause from which a list looks like a sample.
@@ -149,7 +149,7 @@ func (l *List) HostAsListed(host string) string {
 func (l *List) Problem(address string) string {
 	switch {
 	case l.Err != nil:
-		return peer.Printable(l.Err.Error())
+		return printable.Escape(l.Err.Error())
 	case l.Addresses == nil:
 		return "Discover has not returned yet"
 	case !l.Has(address):

@@ -3,7 +3,7 @@ package report
 import (
 	"fmt"
 
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
 // A Label identifies an instance to operators.
@@ -20,7 +20,7 @@ func (l Label) Clean() Label {
 // At names the instance in a message. It includes the address, since the instances on one machine share a hostname.
 func (l Label) At(address string) string {
 	if l.Host == "" {
-		return peer.Printable(address)
+		return printable.Escape(address)
 	}
-	return peer.Printable(fmt.Sprintf("%s (%s)", l.Clean().Host, address))
+	return printable.Escape(fmt.Sprintf("%s (%s)", l.Clean().Host, address))
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -30,7 +31,7 @@ type Summary struct {
 // HealthWithErrors returns a copy of the health, with its errors.
 func (s *Summary) HealthWithErrors() locktype.Health {
 	h := s.Health
-	h.Summary = peer.Printable(h.Summary)
+	h.Summary = printable.Escape(h.Summary)
 	h.Replicas = slices.Clone(h.Replicas)
 	for i, r := range h.Replicas {
 		if text, ok := s.Errors[r.ID]; ok {

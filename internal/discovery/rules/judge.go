@@ -7,7 +7,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
 // judge says why no cluster may be founded, or "" if one may. reports has one report for each listed address that
@@ -17,7 +17,7 @@ func judge(reports []*report.Report, stuck time.Duration) string {
 	for _, r := range reports {
 		switch {
 		case r.Obstacle != "":
-			return r.Name() + ": " + peer.Printable(r.Obstacle)
+			return r.Name() + ": " + printable.Escape(r.Obstacle)
 		case r.Groups != own.Groups:
 			return fmt.Sprintf("Options.Groups is %d at %s and %d at %s: it must be the same", own.Groups, own.Name(), r.Groups, r.Name())
 		case r.List != own.List:

@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
 // tryBootstrap handles a round of probes in which no peer knew of a cluster. If the set of disk IDs changes after a
@@ -89,7 +90,7 @@ func (j *Joiner) bootstrapObstacles(results []probeResult) (all []string) {
 		default:
 			continue
 		}
-		all = append(all, probe.address+": "+peer.Printable(why))
+		all = append(all, probe.address+": "+printable.Escape(why))
 	}
 	return all
 }

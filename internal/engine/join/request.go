@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
 // requestJoin asks a member to admit this process. Each member limits the rate of its own admissions. requestJoin
@@ -36,7 +37,7 @@ func (j *Joiner) requestJoin(ctx context.Context, results []probeResult) (raft.W
 	default:
 		why = probe.JoinResponse.Reason
 	}
-	return raft.Wait{Reason: fmt.Sprintf("waiting to be admitted by %s: %s", address, peer.Printable(why))}, nil
+	return raft.Wait{Reason: fmt.Sprintf("waiting to be admitted by %s: %s", address, printable.Escape(why))}, nil
 }
 
 // explainNoAdmitter explains why no member can accept a join request.
@@ -55,6 +56,6 @@ func (j *Joiner) explainNoAdmitter(results []probeResult) raft.Wait {
 		}
 		states = append(states, probe.address+": "+state)
 	}
-	reason := peer.Printable("this directory is empty, and waits for a majority of the cluster to admit it (" + strings.Join(states, "; ") + ")")
+	reason := printable.Escape("this directory is empty, and waits for a majority of the cluster to admit it (" + strings.Join(states, "; ") + ")")
 	return raft.Wait{Reason: reason, Lost: lostQuorum(results, len(j.cfg.Peers))}
 }

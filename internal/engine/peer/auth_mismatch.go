@@ -5,6 +5,8 @@ import (
 	"net"
 	"slices"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
 // A Mismatch is the error of a connection whose ends have no way to authenticate each other, because their options differ.
@@ -102,7 +104,7 @@ func ReportedError(text string) error {
 			return m
 		}
 	}
-	return errors.New(Printable(text))
+	return errors.New(printable.Escape(text))
 }
 
 // IsAuthError reports whether a dial has failed because one end did not accept the credentials of the other.

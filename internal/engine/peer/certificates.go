@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
@@ -267,7 +268,7 @@ func (c *Certificates) reload(logger *slog.Logger) {
 // ReloadProblem says why the present contents of the files cannot be used, or returns "".
 func (c *Certificates) ReloadProblem() string {
 	if text := c.reloadErr.Load(); text != nil {
-		return Printable(*text)
+		return printable.Escape(*text)
 	}
 	return ""
 }

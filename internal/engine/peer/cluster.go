@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
 // Two clusters can have the same name, and where addresses are reused, a replica of one can reach a replica of the
@@ -178,7 +179,7 @@ func (t *Transport) rejectForeign(h *hello) *Rejection {
 		text = fmt.Sprintf("replica %d at %s and replica %d at %s are of two clusters named %q, which were bootstrapped separately: "+
 			"correct the address, or empty the directories of the cluster that is no longer in use", self.Replica, self.Address, h.Replica, h.Address, self.Cluster)
 	}
-	t.failures.recordForeign(foreignPeer{h.Address, Printable(fmt.Sprintf("refused replica %d at %s: it belongs to another cluster%s %q",
+	t.failures.recordForeign(foreignPeer{h.Address, printable.Escape(fmt.Sprintf("refused replica %d at %s: it belongs to another cluster%s %q",
 		h.Replica, h.Address, nameClause, h.Cluster))})
 	return &Rejection{Code: CodeWrongCluster, By: self.Replica, Text: text}
 }

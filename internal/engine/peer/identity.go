@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
 // protocolVersion is the version of the handshake and of the frames that follow it.
@@ -174,9 +176,9 @@ type Rejection struct {
 
 func (r *Rejection) Error() string {
 	if r.By == 0 { // sent by a process without a replica ID
-		return Printable(r.Text)
+		return printable.Escape(r.Text)
 	}
-	return fmt.Sprintf("replica %d refuses: %s", r.By, Printable(r.Text))
+	return fmt.Sprintf("replica %d refuses: %s", r.By, printable.Escape(r.Text))
 }
 
 var errMalformedHello = errors.New("peer: malformed handshake")

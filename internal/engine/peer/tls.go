@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
 // uriScheme is the scheme of the URIs with which a certificate names replicas: quorumlock://CLUSTER/ID.
@@ -81,7 +83,7 @@ func verifyCertIdentity(leaf *x509.Certificate, cluster string, replica uint64, 
 // have no addresses or IDs that a certificate could name, but other services may have certificates of the same authority.
 func verifySharedName(own, leaf *x509.Certificate) error {
 	if names := serviceNames(own); !slices.ContainsFunc(serviceNames(leaf), func(name string) bool { return slices.Contains(names, name) }) {
-		return fmt.Errorf("the certificate is for %s, but an instance needs one for %s", certNames(leaf), Printable(strings.Join(names, " or ")))
+		return fmt.Errorf("the certificate is for %s, but an instance needs one for %s", certNames(leaf), printable.Escape(strings.Join(names, " or ")))
 	}
 	return nil
 }
@@ -143,7 +145,7 @@ func certNames(leaf *x509.Certificate) string {
 	if s == "" {
 		return "no host and no replica"
 	}
-	return Printable(s)
+	return printable.Escape(s)
 }
 
 // IsRejected reports whether a dial failed because of how the process at the address responded, rather than because

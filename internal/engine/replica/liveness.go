@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
 // While there is a leader, followers exchange no messages, so they cannot tell which of them are down. Once per
@@ -253,7 +254,7 @@ func (l *livenessReport) contact(id uint64) raft.Contact {
 		return raft.Contact{Ago: -1}
 	}
 	reported := l.voters[id]
-	c := raft.Contact{Ago: reported.Ago, SnapshotStatus: peer.Printable(reported.CatchingUp), RoundTrip: reported.RoundTrip}
+	c := raft.Contact{Ago: reported.Ago, SnapshotStatus: printable.Escape(reported.CatchingUp), RoundTrip: reported.RoundTrip}
 	if c.Ago >= 0 {
 		c.Ago += time.Since(l.receivedAt)
 	}

@@ -1,4 +1,5 @@
-package peer
+// Package printable makes text from another process safe to show.
+package printable
 
 import (
 	"strconv"
@@ -6,9 +7,9 @@ import (
 	"unicode"
 )
 
-// Printable escapes control characters and other unprintable runes, so that text from another process is safe to
+// Escape escapes control characters and other unprintable runes, so that text from another process is safe to
 // include in an error that may reach a terminal or a log.
-func Printable(text string) string {
+func Escape(text string) string {
 	var b strings.Builder
 	for _, r := range text {
 		if unicode.IsPrint(r) {
