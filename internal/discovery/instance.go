@@ -165,7 +165,13 @@ func (in *Instance) buffersLog() bool {
 // The other clocks must then be from after that pause.
 func (in *Instance) now() state.Time {
 	lease := in.LeaseClock()
-	return state.Time{Lease: lease, Uptime: in.Uptime(), Wall: in.Clock.Now(), WakeupDelay: in.Scheduling.Slack(1)}
+	return state.Time{
+		Lease:          lease,
+		Uptime:         in.Uptime(),
+		Wall:           in.Clock.Now(),
+		ReadSlack:      in.Scheduling.Slack(raft.GoroutineWakeupsPerRead),
+		HandshakeSlack: in.Scheduling.Slack(raft.GoroutineWakeupsPerHandshake),
+	}
 }
 
 // sleepAtLeast sleeps for d or until wake is ready, but at least for minPause. It reports whether the instance still runs.

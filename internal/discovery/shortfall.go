@@ -90,7 +90,7 @@ func (in *Instance) addPlacement(s *report.Summary) {
 }
 
 // findShortfallLocked returns nil unless the cluster has too few voters for a reason other than an ordinary update.
-func (in *Instance) findShortfallLocked() *health.Shortfall {
+func (in *Instance) findShortfallLocked() *report.Shortfall {
 	var broken, passedOver []string // both are overdue
 	ready := 0                      // instances that could take a vote now
 	for _, address := range slices.Sorted(maps.Keys(in.voteWaits)) {
@@ -119,7 +119,7 @@ func (in *Instance) findShortfallLocked() *health.Shortfall {
 		return nil
 	}
 
-	s := &health.Shortfall{Wanted: votersFor(instances), Since: in.Clock.Now(), Reason: in.describeNonVotersLocked(named).String()}
+	s := &report.Shortfall{Wanted: votersFor(instances), Since: in.Clock.Now(), Reason: in.describeNonVotersLocked(named).String()}
 	if last := in.state.Observed.Summary; last != nil && last.Shortfall != nil {
 		s.Since = last.Shortfall.Since
 	}
@@ -194,7 +194,7 @@ func (in *Instance) describeNonVoterLocked(r *report.Report) health.Message {
 // shortfallLocked returns what the last leader has reported of too few voters, or nil.
 func (in *Instance) shortfallLocked() *health.Shortfall {
 	if led := in.state.Observed.Summary; led != nil {
-		return led.Shortfall
+		return (*health.Shortfall)(led.Shortfall)
 	}
 	return nil
 }

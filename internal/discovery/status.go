@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -40,7 +41,7 @@ func (in *Instance) AddStatus(s *locktype.Status, client health.Observation) hea
 		seen.Own = &ownHealth
 	} else if led != nil {
 		s.ClusterID = led.ClusterID
-		seen.Reported = new(led.HealthWithErrors())
+		seen.Reported = new(healthWithErrors(led))
 		groups = led.Groups
 		if !in.hasLeaderLocked() {
 			in.reassessVotersLocked(seen.Reported)
@@ -272,4 +273,17 @@ func (in *Instance) rivalWarningLocked() string {
 	}
 	return health.Advise("another cluster is running at "+r.Name()+", and does not share these locks",
 		"If it belongs to this deployment, make the discovery list include all instances. Otherwise give each deployment its own Options.Cluster")
+}
+
+// healthWithErrors returns a copy of the health in s, with its errors.
+func healthWithErrors(s *report.Summary) locktype.Health {
+	h := s.Health
+	h.Summary = printable.Escape(h.Summary)
+	h.Replicas = slices.Clone(h.Replicas)
+	for i, r := range h.Replicas {
+		if text, ok := s.Errors[r.ID]; ok {
+			h.Replicas[i].Err = peer.ReportedError(text)
+		}
+	}
+	return h
 }

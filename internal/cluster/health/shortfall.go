@@ -8,12 +8,11 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// A Shortfall says that a cluster has fewer voters than its listed instances allow. The leader sends it to the other
-// instances, so its keys must not change. It is immutable.
+// A Shortfall says that a cluster has fewer voters than its listed instances allow. It is immutable.
 type Shortfall struct {
-	Wanted int       `json:"wanted"` // the number of voters that the instances allow
-	Since  time.Time `json:"since"`
-	Reason string    `json:"reason"` // a Message that names the instances
+	Wanted int // the number of voters that the instances allow
+	Since  time.Time
+	Reason string // a Message that names the instances
 }
 
 // AppliesTo reports whether so many voters are too few. They may have changed since the leader's report. s may be nil.

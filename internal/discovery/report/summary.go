@@ -3,11 +3,9 @@ package report
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/cluster/health"
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
-	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -24,21 +22,15 @@ type Summary struct {
 	SlotToken fencing.Token `json:"slot_token,omitzero"`
 
 	// Releases up to afb84e41 omit what follows.
-	Shortfall    *health.Shortfall `json:"shortfall,omitempty"`      // nil if the cluster has enough voters
-	OnOneMachine []uint64          `json:"on_one_machine,omitempty"` // the voters that share a machine, if they are a quorum
+	Shortfall    *Shortfall `json:"shortfall,omitempty"`      // nil if the cluster has enough voters
+	OnOneMachine []uint64   `json:"on_one_machine,omitempty"` // the voters that share a machine, if they are a quorum
 }
 
-// HealthWithErrors returns a copy of the health, with its errors.
-func (s *Summary) HealthWithErrors() locktype.Health {
-	h := s.Health
-	h.Summary = printable.Escape(h.Summary)
-	h.Replicas = slices.Clone(h.Replicas)
-	for i, r := range h.Replicas {
-		if text, ok := s.Errors[r.ID]; ok {
-			h.Replicas[i].Err = peer.ReportedError(text)
-		}
-	}
-	return h
+// A Shortfall is a health.Shortfall, as the leader sends it. It is immutable.
+type Shortfall struct {
+	Wanted int       `json:"wanted"`
+	Since  time.Time `json:"since"`
+	Reason string    `json:"reason"`
 }
 
 // LowestToken returns the lowest token from which a group or a slot continues. It is zero if s is nil, or the grace

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 )
 
 // Founder returns the address of the instance that should found a cluster: the lowest listed address that is not known
@@ -39,7 +39,7 @@ func cannotFound(s *state.State, now state.Time) bool {
 // ends if its founder crashes in the grace period. Without a volume, only the uptime gives a crash loop away.
 func defersFounding(s *state.State, now state.Time) bool {
 	// Every instance calls the addresses before the founder, so the founder must be among the first.
-	first := s.List.Addresses[:min(len(s.List.Addresses), plan.MaxReplicas)]
+	first := s.List.Addresses[:min(len(s.List.Addresses), limits.MaxVoters)]
 	isInCrashLoop := s.IsInCrashLoop(now)
 	isProven := now.Uptime >= timing.ProvenAge && !isInCrashLoop
 	if isProven || s.HasLeader(now) || !slices.Contains(first, s.Address()) {

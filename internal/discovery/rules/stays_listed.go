@@ -6,7 +6,6 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
-	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
 // While an address stays listed, every founding needs the acceptance of a process there, which erases the record first. So
@@ -54,7 +53,7 @@ func staysListedObstacle(s *state.State, now state.Time, p *state.Resumption) st
 		peer := s.Peers[address]
 		return address != s.Address() && (peer == nil || peer.TriedAt == 0)
 	}
-	patience := s.Times.Response + now.Slack(raft.GoroutineWakeupsPerHandshake) // a dead machine never answers
+	patience := s.Times.Response + now.HandshakeSlack // a dead machine never answers
 	if now.Uptime-p.ListedAt < patience && slices.ContainsFunc(s.List.Addresses, isPending) {
 		return "the other instances have had no time to answer"
 	}

@@ -3,10 +3,9 @@ package state
 import (
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
-	"github.com/quorumlock/quorumlock/internal/engine/raft"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 )
 
 // following is an instance's relation to the cluster that it follows. It begins anew with each generation.
@@ -17,7 +16,7 @@ type following struct {
 	adopted bool // the cluster was founded without the instance
 	shared  bool
 
-	hadVotersAt [plan.MaxReplicas + 1]time.Duration // by their number, when it last had that many; any instance may lead next
+	hadVotersAt [limits.MaxVoters + 1]time.Duration // by their number, when it last had that many; any instance may lead next
 }
 
 // Cluster returns the cluster that the instance follows. It is nil in the phases Searching and Resuming.
@@ -63,7 +62,7 @@ func (s *State) HasLeader(now Time) bool {
 	if s.Leader() == "" {
 		return false
 	}
-	isReportLate := now.Uptime-s.quorumAt > s.Times.ReportDue+now.Slack(raft.GoroutineWakeupsPerRead)
+	isReportLate := now.Uptime-s.quorumAt > s.Times.ReportDue+now.ReadSlack
 	p := s.Peers[s.Leader()]
 	hasFailedSince := p != nil && p.Err != nil && p.FailedAt >= s.quorumAt
 	return !isReportLate && !hasFailedSince

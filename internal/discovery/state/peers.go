@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
-	"github.com/quorumlock/quorumlock/internal/engine/raft"
 )
 
 // A Peer is what an instance knows of another address.
@@ -73,7 +72,7 @@ func (s *State) Hear(now Time, m *Message) (isLatest bool) {
 
 // SilenceLimit returns the time after which a silent instance or replica counts as unreachable.
 func (s *State) SilenceLimit(now Time) time.Duration {
-	return s.Times.Unreachable + now.Slack(raft.GoroutineWakeupsPerHandshake)
+	return s.Times.Unreachable + now.HandshakeSlack
 }
 
 // ReportFrom returns the current report of another instance. It returns nil if that instance does not respond, and for

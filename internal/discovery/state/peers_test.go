@@ -58,7 +58,7 @@ func TestHasLeader(t *testing.T) {
 
 			late := Time{Uptime: now.Uptime + times.ReportDue + 1}
 			require.False(t, s.HasLeader(late))
-			late.WakeupDelay = time.Millisecond
+			late.ReadSlack = time.Millisecond
 			require.Equal(t, tt.want, s.HasLeader(late), "an overloaded machine waits longer")
 		})
 	}

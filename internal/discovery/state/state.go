@@ -29,12 +29,10 @@ type Time struct {
 	Lease  time.Duration // the lease clock, which also counts while the machine is suspended, and across a restart
 	Wall   time.Time
 
-	// WakeupDelay is how long a goroutine may have to wait for a CPU at this moment. It lengthens the waits for a report.
-	WakeupDelay time.Duration
+	// The time for which an operation may have to wait for a CPU at this moment. It lengthens the waits for a report.
+	ReadSlack      time.Duration // of a read of the log
+	HandshakeSlack time.Duration // of a new connection
 }
-
-// Slack returns the extra time for an operation in which goroutines must wake up so many times.
-func (t Time) Slack(wakeups int) time.Duration { return time.Duration(wakeups) * t.WakeupDelay }
 
 // A State is what one instance knows.
 type State struct {

@@ -5,10 +5,10 @@ import (
 	"maps"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 )
 
 // This file has every change of the phase and of the revision. docs/design/discovery.md has the diagram.
@@ -246,7 +246,7 @@ func (s *State) noteQuorum(now Time, r *report.Report) {
 
 // SetMembers takes in a later version of the instance's cluster. It stops the hosted replica if that is no member.
 func (s *State) SetMembers(now Time, c *report.Cluster) {
-	formerVoters := min(len(s.Cluster().Voters()), plan.MaxReplicas)
+	formerVoters := min(len(s.Cluster().Voters()), limits.MaxVoters)
 	s.following.hadVotersAt[formerVoters] = now.Uptime
 	s.following.cluster = c
 	if s.replica != nil && !c.HasMember(s.replica.ID) {

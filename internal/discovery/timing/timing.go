@@ -11,7 +11,6 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
@@ -149,7 +148,7 @@ type Times struct {
 
 // Derive returns the durations of an instance.
 func Derive(e *proc.Env) Times {
-	unit := max(e.ElectionTimeout, cmp.Or(e.Discovery.Unit, peer.BaseTimeout(0)))
+	unit := max(e.ElectionTimeout, cmp.Or(e.Discovery.Unit, time.Second))
 	response := unit / 2
 	notice := 5 * unit
 	stuck := 30 * unit
