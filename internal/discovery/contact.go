@@ -82,7 +82,7 @@ func (in *Instance) forgetContactsLocked() {
 			delete(in.state.Peers, address)
 		}
 	}
-	in.refreshNamesLocked()
+	in.names.Prune(in.state)
 }
 
 // dial opens a stream to the instance at address.
@@ -182,11 +182,11 @@ func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream
 	switch {
 	case err != nil:
 	case response.Report == nil:
-		err = wrongResponse{errors.New("the process there is no instance")}
+		err = exchange.WrongResponse("the process there is no instance")
 	case response.Report.Address == "":
-		err = wrongResponse{errors.New("the instance there is missing from its own discovery list")}
+		err = exchange.WrongResponse("the instance there is missing from its own discovery list")
 	case response.Report.Address != address:
-		err = wrongResponse{fmt.Errorf("the instance there has the address %q: each must be listed once, under its Address", response.Report.Address)}
+		err = exchange.WrongResponse(fmt.Sprintf("the instance there has the address %q: each must be listed once, under its Address", response.Report.Address))
 	default:
 		in.observe(&response)
 		in.mu.Lock()

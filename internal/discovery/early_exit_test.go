@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
+	"github.com/quorumlock/quorumlock/internal/discovery/status"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 )
@@ -85,7 +86,7 @@ func TestEarlyExitKeepsTheReplica(t *testing.T) {
 			}
 		}
 		require.False(t, a.restart(0).report().Resuming)
-		require.True(t, a.log.Has("level=WARN", notResuming, "may crash the process"))
+		require.True(t, a.log.Has("level=WARN", status.NotResuming, "may crash the process"))
 	})
 }
 

@@ -123,18 +123,15 @@ func (in *Instance) reportLocked() *report.Report {
 	r.AcceptsOneCredential = in.cfg.Engine.Auth.AcceptsOneCredential()
 
 	// The rest is for operators.
-	r.Waiting = in.waiting
+	r.Waiting = in.view.Waiting()
 	r.SecretCount = in.cfg.Engine.Auth.SecretCount()
 	if in.state.HostErr != nil {
 		r.HostErr = printable.Escape(in.state.HostErr.Error())
 	}
-	in.names.learn(r, in.state.Cluster(), in.state.Address())
+	in.names.Learn(r, in.state.Cluster(), in.state.Address())
 	lacksLeader := r.Cluster != nil && !in.state.HasLeader(now)
 	if in.state.IsLeader() || lacksLeader {
-		r.Labels = make(map[uint64]report.Label)
-		for _, m := range r.Cluster.Members {
-			r.Labels[m.ID] = in.names.ofReplica(m.ID).Label
-		}
+		r.Labels = in.names.Labels(r.Cluster)
 	}
 	return r
 }
@@ -155,7 +152,7 @@ func (in *Instance) observe(m *exchange.Message) {
 	if !isLatest {
 		return
 	}
-	in.names.learn(r, in.state.Cluster(), in.state.Address())
+	in.names.Learn(r, in.state.Cluster(), in.state.Address())
 	if in.state.Address() == "" {
 		return // it only looks for a shared answer
 	}

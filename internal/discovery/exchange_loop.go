@@ -1,20 +1,15 @@
 package discovery
 
 import (
-	"log/slog"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
+	"github.com/quorumlock/quorumlock/internal/discovery/status"
 )
 
 // exchangeLoop exchanges reports until the instance stops, and founds a cluster when that is due.
 func (in *Instance) exchangeLoop() {
-	var waiting, resuming, listProblem waitLog
-	rival := waitLog{level: slog.LevelWarn}
-	clock := waitLog{level: slog.LevelWarn}
-	shortfall := waitLog{level: slog.LevelWarn}
-	var alone aloneLog
-	var machine machineLog
+	log := status.NewWarningLog(in.Env, &in.times)
 	for interval := in.times.Round; in.sleepAtLeast(in.times.MinPause, interval, in.wake); {
 		in.mu.Lock()
 		in.checkPauseLocked()
@@ -23,34 +18,15 @@ func (in *Instance) exchangeLoop() {
 			in.startExchangeLocked(address)
 		}
 		in.forgetContactsLocked()
+		in.updateLabelLocked()
 		in.leadClocksLocked()
 		in.maybeFoundLocked()
-		in.updateVoteWaitsLocked()
+		in.view.UpdateVoteWaits()
 		interval = in.exchangeIntervalLocked()
-		reason := in.waitReasonLocked()
-		outage := ""
-		if !in.hasLeaderLocked() || !in.state.IsEstablished() || in.state.Pause.Blocks() {
-			outage = reason
-		}
-		listWarning := in.listWarningLocked()
-		rivalWarning := in.rivalWarningLocked()
-		clockWarning := in.clocks.warning(in.state.Address())
-		shortfallWarning := in.shortfallWarningLocked()
-		machineWarning := in.machineWarningLocked()
-		resumeObstacle := rules.ResumeObstacle(in.state, in.now())
-		if in.logsOutage { // "nothing can be locked" gives the same reason
-			reason = ""
-		}
-		alone.updateLocked(in)
+		warnings := in.view.Warnings()
 		in.mu.Unlock()
-		in.cfg.OnOutage(outage)
-		waiting.update(in, "not ready", reason)
-		resuming.update(in, "the replica of the former process cannot be resumed yet", resumeObstacle)
-		listProblem.update(in, "the discovery list is unusable", listWarning)
-		rival.update(in, "the discovery list leads to another cluster", rivalWarning)
-		clock.update(in, "the clocks of the instances differ", clockWarning)
-		shortfall.update(in, "the cluster has too few voters", shortfallWarning)
-		machine.update(in, machineWarning)
+		in.cfg.OnOutage(warnings.Outage)
+		log.Update(warnings)
 	}
 }
 
@@ -64,4 +40,12 @@ func (in *Instance) exchangeIntervalLocked() time.Duration {
 		return in.schedule.Until(in.times.Unit)
 	}
 	return in.times.Round
+}
+
+// updateLabelLocked puts the present key of the client into the instance's label.
+func (in *Instance) updateLabelLocked() {
+	if in.cfg.Client.Keys != nil {
+		keys := in.cfg.Client.Keys()
+		in.state.Label.Key = keys[len(keys)-1]
+	}
 }

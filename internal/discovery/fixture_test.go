@@ -184,7 +184,7 @@ func (in *testInstance) requireWaits(reason string) {
 // requireWaitsFor requires that the unlisted member at host n prevents a founding.
 func (in *testInstance) requireWaitsFor(n int) {
 	in.t.Helper()
-	in.requireWaits(fmt.Sprintf("the replicas at [%s] are not listed", in.nameOf(addr(n))))
+	in.requireWaits(fmt.Sprintf("the replicas at [%s] are not listed", in.names.Of(addr(n))))
 }
 
 func (in *testInstance) requireFounds() *fakeReplica {

@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
+	"github.com/quorumlock/quorumlock/internal/discovery/status"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
@@ -37,7 +38,7 @@ func (in *Instance) applyStateLocked() {
 		if s.Cluster() != nil {
 			in.lifetime.ctx, in.lifetime.cancel = context.WithCancel(in.Ctx)
 		}
-		in.waiting = ""
+		in.view.NoteFounding(rules.Founding{})
 	}
 	if h := in.hosted; h != nil && h.StopCause() != nil {
 		h.stop(h.StopCause())
@@ -112,8 +113,8 @@ func (in *Instance) maybeAdoptLocked(now state.Time, r *report.Report) {
 	case rules.ReportAsReplaced:
 		in.state.NoteReplaced(now, r.Cluster)
 	case rules.Adopt:
-		in.logLossLocked(now, replacedCluster, "address", r.Address, "instance", r.Name())
-		in.logJoining(r.Address)
+		in.view.LogLoss(now, status.ReplacedCluster, "address", r.Address, "instance", r.Name())
+		in.view.LogJoining(r.Address)
 		in.state.Adopt(now, r.Cluster)
 		in.applyStateLocked()
 	}
@@ -126,7 +127,7 @@ func (in *Instance) yieldLocked(now state.Time, r *report.Report) {
 	case rules.KeepCluster:
 		return
 	case rules.AbandonReplaced:
-		warn(replacedCluster)
+		warn(status.ReplacedCluster)
 		in.state.NoteReplaced(now, in.state.Cluster())
 	case rules.AbandonUnlisted:
 		warn("the list names another cluster in place of this instance's: giving up its locks")

@@ -27,7 +27,7 @@ func (v forwardingView) Leader() forward.Leader {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if !in.state.IsEstablished() || !in.hasLeaderLocked() {
-		return forward.Leader{WaitReason: in.waitReasonLocked()}
+		return forward.Leader{WaitReason: in.view.WaitReason()}
 	}
 	return forward.Leader{Address: in.state.Leader(), IsSelf: in.state.IsLeader()}
 }
@@ -37,7 +37,7 @@ func (v forwardingView) Voters() forward.Voters {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if !in.state.IsEstablished() {
-		return forward.Voters{WaitReason: in.waitReasonLocked()}
+		return forward.Voters{WaitReason: in.view.WaitReason()}
 	}
 	addresses := slices.Sorted(maps.Values(in.state.Cluster().Voters()))
 	if in.hosted == nil {
@@ -51,7 +51,7 @@ func (v forwardingView) Voters() forward.Voters {
 		IsSilent:  in.Uptime()-in.state.QuorumAt() >= in.silenceLimit(),
 	}
 	if voters.IsSilent {
-		voters.WaitReason = in.waitReasonLocked()
+		voters.WaitReason = in.view.WaitReason()
 	}
 	return voters
 }
@@ -70,7 +70,7 @@ func (v forwardingView) Dial(ctx context.Context, address string) (*peer.Stream,
 	return v.in.dial(ctx, address)
 }
 
-func (v forwardingView) NameOf(address string) string { return v.in.nameOf(address) }
+func (v forwardingView) NameOf(address string) string { return v.in.names.Of(address) }
 
 func (v forwardingView) Replica() *forward.HostedReplica {
 	v.in.mu.Lock()

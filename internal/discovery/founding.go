@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
+	"github.com/quorumlock/quorumlock/internal/discovery/status"
 )
 
 // This file carries out a founding. Package rules decides whether a founding is allowed.
@@ -20,10 +21,7 @@ import (
 func (in *Instance) maybeFoundLocked() {
 	now := in.now()
 	decision := rules.DecideFounding(in.state, now)
-	in.waiting = decision.Obstacle
-	if len(decision.Silent) > 0 {
-		in.waiting = in.silenceObstacleLocked(decision.Silent)
-	}
+	in.view.NoteFounding(decision)
 	if !decision.Propose {
 		return
 	}
@@ -37,7 +35,7 @@ func (in *Instance) maybeFoundLocked() {
 	founder := report.Member{ID: report.FounderID, Address: in.state.Address(), Voting: true}
 	c := &report.Cluster{ID: rand.Text(), Start: start.UnixMilli(), Members: []report.Member{founder}}
 	in.Log.Info("bootstrapping a new cluster", "instances", 1+len(decision.Others))
-	in.logLossLocked(now, lostQuorum)
+	in.view.LogLoss(now, status.LostQuorum)
 	in.state.Propose(now, c)
 	in.applyStateLocked()
 	ctx := in.lifetime.ctx
@@ -95,10 +93,10 @@ func (in *Instance) accept(ctx context.Context, p *report.Proposal) (*backup.Car
 	now := in.now()
 	refusal := rules.Refusal(in.state, now, p)
 	if refusal == "" {
-		in.logLossLocked(now, lostQuorum)
+		in.view.LogLoss(now, status.LostQuorum)
 		in.state.Accept(now, p.Cluster)
 		in.applyStateLocked()
-		in.logJoining(p.Cluster.Voters()[report.FounderID])
+		in.view.LogJoining(p.Cluster.Voters()[report.FounderID])
 	}
 	in.mu.Unlock()
 	if refusal != "" {

@@ -102,7 +102,7 @@ func (in *Instance) hostLocked(id uint64, useDir dir.UseFunc, configure func(*Re
 	e.Restore = ""
 	e.RememberedIDs = members.RememberedIDs
 	e.NetListen = func(string) (net.Listener, error) { return in.transport.Load().Share(), nil }
-	e.Logger = in.NamingLogger(&h.muted)
+	e.Logger = in.names.Logger(in.Log, &h.muted)
 	configure(&cfg)
 	in.hosted = h
 	if !in.Go(func() { in.host(h, useDir, cfg) }) {
@@ -190,10 +190,12 @@ func (in *Instance) watch(h *hosted, r Replica) error {
 		if !leads {
 			led = nil
 		} else if led == nil || lacksTokens || isSummaryOld {
-			status, _ := r.Status()
-			led = report.Summarize(status)
+			own, _ := r.Status()
+			led = report.Summarize(own)
 			led.SlotToken = r.LowestSlotToken() // after Status, so that an owner that it misses begins above the counters
-			in.addPlacement(led)
+			in.mu.Lock()
+			in.view.AddPlacement(led)
+			in.mu.Unlock()
 			summaryAt = in.Uptime()
 		}
 		in.updateState(h, view, led)

@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
+	"github.com/quorumlock/quorumlock/internal/discovery/status"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
@@ -49,7 +50,7 @@ type Instance struct {
 	*proc.Env
 	cfg         Config
 	times       timing.Times
-	names       *hostnames
+	names       *status.Names
 	resolver    resolver
 	dir         *dir.Directory
 	recorder    recorder
@@ -78,8 +79,6 @@ type Instance struct {
 	searchAfter time.Duration       // the uptime at which that one is due
 	seq         uint64              // see report.Report
 	hurried     bool                // see report.Report
-	waiting     string              // see report.Report
-	logsOutage  bool                // the last result of AssessClient was an outage, which the client logs
 
 	formerAge  time.Duration // the age that the former process has recorded
 	formerKeys []string      // and its keys, until the client has them
@@ -89,7 +88,7 @@ type Instance struct {
 	carryover   backup.Carryover // kept until a cluster runs
 	rollout     rollout
 	clocks      clocks
-	voteWaits   voteWaits
+	view        *status.View
 }
 
 // New checks the directory and, if the address is known, listens. The caller must then call Start or Close.
@@ -97,7 +96,7 @@ func New(cfg Config) (*Instance, error) {
 	in := &Instance{
 		Env:      proc.New(cfg.Process),
 		cfg:      cfg,
-		names:    newHostnames(),
+		names:    status.NewNames(),
 		contacts: make(map[string]*contact),
 		wake:     make(chan struct{}, 1),
 		replan:   make(chan struct{}, 1),
@@ -112,11 +111,11 @@ func New(cfg Config) (*Instance, error) {
 		StaysListed:  cfg.Engine.StaysListed,
 		NetNamespace: cfg.Engine.NetNamespace,
 		Times:        in.times,
-		NameOf:       in.nameOf,
+		NameOf:       in.names.Of,
 	})
 	hostname, _ := os.Hostname() // without one, the address names the instance
 	in.state.Label.Host = cmp.Or(cfg.Engine.Host, hostname)
-	in.clocks = clocks{env: in.Env, nameOf: in.nameOf, compared: make(chan struct{})}
+	in.clocks = clocks{env: in.Env, nameOf: in.names.Of, compared: make(chan struct{})}
 	in.rollout = rollout{times: &in.times, list: in.state.List, groups: cfg.Engine.Groups}
 	in.hostBackoff = backoff.Exponential{Min: in.times.MinHostBackoff, Max: in.times.MaxHostBackoff}
 	in.tableTimeout.MaxFactor = 4 // a page has other reads to make
@@ -124,6 +123,7 @@ func New(cfg Config) (*Instance, error) {
 	if cfg.Engine.Dir == "" && cfg.Engine.MountID == nil { // a user who sets Dir may rely on it after a power loss
 		in.cfg.Engine.MountID = dir.MountID
 	}
+	in.view = in.newView()
 	in.setUpResolver()
 
 	err := in.readBackup()

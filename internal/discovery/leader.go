@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
+	"github.com/quorumlock/quorumlock/internal/discovery/status"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
@@ -26,10 +28,10 @@ type leadership struct {
 	leavingSince map[uint64]time.Duration // by member
 	promotedAt   map[uint64]time.Duration // by non-voter, when its promotion was first tried or found incomplete
 	catchUps     catchUpWatch
-	settledAt    time.Duration // when the situation was last settled
-	timeout      raft.Timeout  // of one round
-	lastRemoval  plan.Step     // gives the log the reason, once the member is gone
-	failing      waitLog       // runs while steps fail
+	settledAt    time.Duration   // when the situation was last settled
+	timeout      raft.Timeout    // of one round
+	lastRemoval  plan.Step       // gives the log the reason, once the member is gone
+	failing      *status.WaitLog // runs while steps fail
 }
 
 // planLoop changes the members whenever this instance's replica leads.
@@ -45,6 +47,7 @@ func (in *Instance) planLoop() {
 			l = nil
 		case l == nil || l.hosted != h:
 			l = &leadership{in: in, hosted: h, replica: h.node, since: in.Uptime(), settledAt: in.Uptime()}
+			l.failing = status.NewWaitLog(in.Env, &in.times, slog.LevelInfo)
 			l.catchUps = catchUpWatch{leader: h.ID, patience: in.times.Stuck}
 		}
 		in.mu.Unlock()
@@ -78,7 +81,7 @@ func (l *leadership) round() time.Duration {
 		err = l.take(ctx, step)
 		attempt.End(in.Uptime()-start, err == nil)
 		if err == nil {
-			l.failing.reset()
+			l.failing.Reset()
 			l.replica.Roster().ForgetRemoved(memberships)
 			return in.times.MinPause
 		}
@@ -88,7 +91,7 @@ func (l *leadership) round() time.Duration {
 	if err != nil {
 		return in.times.Round
 	}
-	l.failing.reset()
+	l.failing.Reset()
 	switch {
 	case s.Members.Has(func(m plan.InstanceInfo) bool { return !m.CaughtUp || m.Leaving || m.Retiring }):
 		return in.times.HandoverPoll
@@ -153,7 +156,7 @@ func (l *leadership) take(ctx context.Context, s plan.Step) error {
 	in := l.in
 	switch s.Kind {
 	case plan.StepRemove:
-		in.Log.Debug("removing a member", "replica", s.ID, "address", s.Address, "instance", in.nameOf(s.Address), "why", s.Reason)
+		in.Log.Debug("removing a member", "replica", s.ID, "address", s.Address, "instance", in.names.Of(s.Address), "why", s.Reason)
 		l.lastRemoval = s
 		return l.replica.Roster().RemoveReplica(ctx, s.ID)
 	case plan.StepInvite:
@@ -163,7 +166,7 @@ func (l *leadership) take(ctx context.Context, s plan.Step) error {
 		l.promotedAt[s.ID] = cmp.Or(l.promotedAt[s.ID], in.Uptime())
 		return err
 	case plan.StepRetire:
-		in.Log.Debug("retiring a voter", "replica", s.ID, "address", s.Address, "instance", in.nameOf(s.Address), "why", s.Reason)
+		in.Log.Debug("retiring a voter", "replica", s.ID, "address", s.Address, "instance", in.names.Of(s.Address), "why", s.Reason)
 		if s.ID == l.hosted.ID {
 			in.retire(l.hosted.Cluster, s.ID)
 			return nil

@@ -99,7 +99,7 @@ func (d *linkDialer) dial(ctx context.Context) (link.Stream, error) {
 			target = d.nextLocked(slices.Collect(maps.Values(voters)))
 			d.refreshLocked() // after the choice, since a voter that was just asked counts as silent
 		}
-		reason := in.waitReasonLocked()
+		reason := in.view.WaitReason()
 		in.mu.Unlock()
 		if target != "" {
 			return in.openLink(ctx, lifetime, target, &request)

@@ -1,15 +1,9 @@
 package discovery
 
 import (
-	"errors"
-
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
+	"github.com/quorumlock/quorumlock/internal/discovery/status"
 	"github.com/quorumlock/quorumlock/internal/link"
-)
-
-var (
-	errIsolated = errors.New("this instance has the only vote, and serves no locks until it reaches another instance or finds itself in the discovery list")
-	errPaused   = errors.New("this process was paused, and serves no locks until it knows that no new cluster has replaced its own")
 )
 
 // MayServe reports whether the hosted replica may serve clients. It is false from the first moment after a long pause.
@@ -34,7 +28,7 @@ type guardedLink struct {
 func (l guardedLink) Send(frame []byte) error {
 	if !l.mayServe() {
 		l.Close()
-		return errPaused
+		return status.ErrPaused
 	}
 	return l.Stream.Send(frame)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/status"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/link"
 )
@@ -83,6 +84,6 @@ func TestOpenLinkFailsAfterAPause(t *testing.T) {
 		require.True(t, in.checkPause())
 		require.NoError(t, guarded.Send([]byte("a lease")))
 		time.Sleep(in.times.MaxPause)
-		require.ErrorIs(t, guarded.Send([]byte("a lease")), errPaused)
+		require.ErrorIs(t, guarded.Send([]byte("a lease")), status.ErrPaused)
 	})
 }

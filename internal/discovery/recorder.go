@@ -1,12 +1,14 @@
 package discovery
 
 import (
+	"log/slog"
 	"sync"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
+	"github.com/quorumlock/quorumlock/internal/discovery/status"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
@@ -54,7 +56,7 @@ func (in *Instance) loadRecord(address string) {
 		in.Log.Info("each restart of this process starts empty: resuming a replica needs the boot ID of Linux, in /proc/sys/kernel/random/boot_id")
 	case refusal != "":
 		wasShutDown := in.formerRecord != nil && in.formerRecord.Age == 0
-		in.logNotResuming(refusal, wasShutDown)
+		in.view.LogNotResuming(refusal, wasShutDown)
 	case e.StaysListed && e.NetNamespace == 0:
 		in.Log.Warn(rules.UnknownNamespace)
 	}
@@ -62,7 +64,7 @@ func (in *Instance) loadRecord(address string) {
 		return
 	}
 	if err := w.file.TakeOver(in.dir.LockedPath(), r); err != nil {
-		in.Log.Warn(notResuming, "why", err)
+		in.Log.Warn(status.NotResuming, "why", err)
 		return
 	}
 	in.mu.Lock()
@@ -91,14 +93,14 @@ func (in *Instance) loadRecord(address string) {
 
 // recordLoop writes the record after each change, and at least every second.
 func (in *Instance) recordLoop() {
-	var failure waitLog
+	failure := status.NewWaitLog(in.Env, &in.times, slog.LevelInfo)
 	for {
 		changed := in.Changed.Wait()
 		problem := ""
 		if err := in.writeRecord(); err != nil {
 			problem = err.Error()
 		}
-		failure.update(in, "a restart of this process would start empty", problem)
+		failure.Update("a restart of this process would start empty", problem)
 		if !in.sleepAtLeast(timing.RecordPause, in.schedule.Until(timing.RecordInterval), changed) {
 			return
 		}

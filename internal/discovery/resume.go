@@ -14,12 +14,8 @@ import (
 
 // This file resumes the replica of a former process. Package rules decides whether that is allowed.
 
-const (
-	// maxResumeAttempts is the number of processes that may end soon after a resumption before the directory is suspected.
-	maxResumeAttempts = 3
-
-	notResuming = "not resuming the replica of the former process"
-)
+// maxResumeAttempts is the number of processes that may end soon after a resumption before the directory is suspected.
+const maxResumeAttempts = 3
 
 // awaitsProofLocked takes in a report while the instance is resuming, and reports whether it must not adopt the sender's
 // cluster yet. That would discard a replica which the sender may not have missed yet.
@@ -97,7 +93,7 @@ func (in *Instance) reopen(r *record.Replica, wait time.Duration) dir.UseFunc {
 // giveUpResumingLocked ends the resumption, if there is one.
 func (in *Instance) giveUpResumingLocked(why string) {
 	if in.state.Phase() == state.Resuming {
-		in.logNotResuming(why, in.state.Crashes == 0 /* wasShutDown */)
+		in.view.LogNotResuming(why, in.state.Crashes == 0 /* wasShutDown */)
 		in.state.GiveUpResuming()
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/dir"
 	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/status"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -402,7 +403,7 @@ func TestRulesOfErasingWithStaysListed(t *testing.T) {
 			require.NoError(t, os.Rename(path, path+".hidden"))
 			require.NoError(t, os.Mkdir(path, 0o700)) // even root cannot read that
 			a.start().settle(1, 2)
-			require.True(t, a.log.Has(notResuming, "is a directory"))
+			require.True(t, a.log.Has(status.NotResuming, "is a directory"))
 			require.ErrorContains(t, a.offer(proposedBy(2, 2), a.report()), "could still be resumed")
 
 			require.NoError(t, os.Remove(path))

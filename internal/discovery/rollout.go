@@ -117,6 +117,11 @@ func (ro *rollout) noteMessage(address string, m *exchange.Message, now time.Dur
 
 func (ro *rollout) needsOutcome(address string) bool { return ro.isActive() && ro.list.Has(address) }
 
+// probed implements status.Config.Probed.
+func (ro *rollout) probed(address string) (isProbed, isMismatch bool) {
+	return ro.needsOutcome(address), ro.outcomes[address] == outcomeMismatch
+}
+
 func (ro *rollout) noteOutcome(address string, o outcome, now time.Duration) {
 	if !ro.needsOutcome(address) {
 		return
@@ -145,7 +150,7 @@ func (in *Instance) ProbeRollout(isReady bool) string {
 	}
 	var names []string
 	for _, address := range silent {
-		names = append(names, in.nameOf(address))
+		names = append(names, in.names.Of(address))
 	}
 	return "no locks yet: " + health.DescribeSilence(names) + ". There is no sign of a quorum, so this probe passes to let a rollout go on"
 }

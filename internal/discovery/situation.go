@@ -86,7 +86,7 @@ func (l *leadership) isStuckLocked(m report.Member) bool {
 	isStuck, isNews := l.catchUps.observe(in.Uptime(), m, replica)
 	if isNews {
 		in.Log.Warn("a new replica does not catch up: removing it, so that its instance can join again",
-			"replica", m.ID, "address", m.Address, "instance", in.nameOf(m.Address))
+			"replica", m.ID, "address", m.Address, "instance", in.names.Of(m.Address))
 	}
 	return isStuck
 }

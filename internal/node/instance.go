@@ -49,8 +49,8 @@ func OpenInstance(c Config, discover func(context.Context) ([]string, error), en
 	if err != nil {
 		return nil, err
 	}
-	c.Process.NameOfReplica = d.NameOfReplica // also for the hosted replicas
-	c.Process.Log = d.NamingLogger(new(atomic.Bool))
+	c.Process.NameOfReplica = d.Names().OfReplica // also for the hosted replicas
+	c.Process.Log = d.Names().Logger(d.Log, new(atomic.Bool))
 	cl = client.NewInstanceClient(client.Config{Process: c.Process, Quotas: c.Quotas, OnJeopardy: c.OnJeopardy}, engineCfg.Groups, d.Route(),
 		func(cluster protocol.ClusterRef) *client.HostedReplica { return routeThroughHosted(d, cluster) })
 	former = newFormerHolds(cl, forwardingOperator{d}, c.Grace)

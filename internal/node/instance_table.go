@@ -4,12 +4,12 @@ import (
 	"context"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
-	"github.com/quorumlock/quorumlock/internal/discovery"
+	"github.com/quorumlock/quorumlock/internal/discovery/status"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 )
 
 // An InstanceTable shows the instances to an operator.
-type InstanceTable = discovery.Table
+type InstanceTable = status.Table
 
 // Instances returns the table of instances, which is empty unless the node is one. If ctx has ended, it asks no other.
 func (n *Node) Instances(ctx context.Context) InstanceTable {

@@ -50,3 +50,8 @@ func Receive[T any](s *peer.Stream, limit int) (m T, err error) {
 	}
 	return m, err
 }
+
+// A WrongResponse is the failure of an exchange with a process that does respond.
+type WrongResponse string
+
+func (e WrongResponse) Error() string { return string(e) }

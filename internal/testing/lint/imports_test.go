@@ -69,9 +69,10 @@ var mayImport = map[string][]string{
 	"internal/discovery/list":     {"internal/cluster/health", "internal/discovery/report", "internal/discovery/timing", "internal/pkg/hostport", "internal/pkg/printable"},
 	"internal/discovery/state":    {"fencing", "internal/discovery/list", "internal/discovery/report", "internal/discovery/timing", "internal/pkg/errs", "internal/pkg/limits", "internal/discovery/record"},
 	"internal/discovery/rules":    {"internal/cluster/health", "internal/discovery/...", "internal/engine/peer", "internal/state/wire", "internal/pkg/printable", "internal/pkg/limits"},
+	"internal/discovery/status":   role("internal/cluster/health", "internal/discovery/...", "internal/engine/peer", "internal/engine/raft", "internal/engine/replica"),
 	"internal/forward":            role("internal/discovery/timing", "internal/engine/peer", "internal/link", "internal/session", "internal/discovery/exchange"),
 	"internal/discovery":          role("internal/discovery/...", "internal/forward", "internal/cluster/backup", "internal/cluster/health", "internal/cluster/members", "internal/engine/...", "internal/link"),
-	"internal/node":               role("internal/discovery", "internal/discovery/report", "internal/discovery/timing", "internal/forward", "internal/lockservice", "internal/server/tenant", "internal/fast", "internal/client", "internal/server", "internal/session", "internal/session/quota", "internal/protocol", "internal/cluster/...", "internal/engine/...", "internal/holdctx", "internal/link"),
+	"internal/node":               role("internal/discovery", "internal/discovery/report", "internal/discovery/timing", "internal/forward", "internal/lockservice", "internal/server/tenant", "internal/fast", "internal/client", "internal/server", "internal/session", "internal/session/quota", "internal/protocol", "internal/cluster/...", "internal/engine/...", "internal/holdctx", "internal/link", "internal/discovery/status"),
 	".":                           role("internal/node", "internal/cluster/backup", "internal/cluster/health", "internal/cluster/members", "internal/holdctx", "internal/session", "internal/session/quota", "internal/protocol", "internal/engine/...", "internal/boottime", "internal/link", "internal/typed"),
 
 	// Packages built on the public API.

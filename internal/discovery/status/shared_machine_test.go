@@ -1,4 +1,4 @@
-package discovery
+package status
 
 import (
 	"testing"
@@ -20,20 +20,15 @@ func TestWhichVotersCountAsOnOneMachine(t *testing.T) {
 		{"loopback", []string{"127.0.0.1:7001", "[::1]:7002", "127.0.0.2:7003"}, "boot", nil},
 		{"localhost", []string{"localhost:7001", "localhost:7002", "localhost:7003"}, "boot", nil},
 	} {
-		runInBubble(t, c.name, func(t *testing.T, f *fixture) {
-			in := f.open(2)
-			cluster := clusterOf(1, 1, 3, 4, 5)
-			in.follow(leaderReport(cluster, 3))
-
-			in.mu.Lock()
-			defer in.mu.Unlock()
-			placed := &report.Cluster{ID: cluster.ID, Start: cluster.Start, Version: cluster.Version + 1}
+		t.Run(c.name, func(t *testing.T) {
+			v := viewOf(addrs(1))
+			placed := &report.Cluster{ID: "cluster"}
 			for i, address := range c.addresses {
 				placed.Members = append(placed.Members, report.Member{ID: uint64(i + 1), Address: address, Voting: true})
-				in.contactLocked(address).Report = &report.Report{Address: address, Machine: c.machine}
+				v.State.PeerAt(address).Report = &report.Report{Address: address, Machine: c.machine}
 			}
-			in.state.SetMembers(in.now(), placed)
-			require.Equal(t, c.want, in.findQuorumOnOneMachineLocked())
+			v.State.Adopt(now, placed)
+			require.Equal(t, c.want, v.findQuorumOnOneMachine())
 		})
 	}
 }

@@ -1,4 +1,4 @@
-package discovery
+package status
 
 import (
 	"fmt"
@@ -9,20 +9,20 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// This file warns if one machine hosts a quorum of the voters. The containers of a machine share its boot ID. No decision
-// depends on this file.
+// This file warns if one machine hosts a quorum of the voters. The containers of a machine share its boot ID.
 
-// findQuorumOnOneMachineLocked returns the voters that share a machine, if they are a quorum of at least three voters.
-func (in *Instance) findQuorumOnOneMachineLocked() []uint64 {
-	voters := in.state.Cluster().Voters()
+// findQuorumOnOneMachine returns the voters that share a machine, if they are a quorum of at least three voters.
+func (v *View) findQuorumOnOneMachine() []uint64 {
+	voters := v.State.Cluster().Voters()
 	if len(voters) < 3 { // no placement would help
 		return nil
 	}
 	byMachine := make(map[string][]uint64)
 	for id, address := range voters {
-		r := in.lastReportLocked(address)
+		r := v.lastReport(address)
 		knowsMachine := r != nil && r.Machine != ""
 		if knowsMachine && !replica.IsLoopback(address) { // a cluster on loopback is meant to run on one machine
 			byMachine[r.Machine] = append(byMachine[r.Machine], id)
@@ -37,17 +37,17 @@ func (in *Instance) findQuorumOnOneMachineLocked() []uint64 {
 	return nil
 }
 
-// machineWarningLocked names the voters that the leader has found to be a quorum on one machine, or returns "".
-func (in *Instance) machineWarningLocked() string {
-	led := in.state.Observed.Summary
+// machineWarning names the voters that the leader has found to be a quorum on one machine, or returns "".
+func (v *View) machineWarning() string {
+	led := v.State.Observed.Summary
 	if led == nil || len(led.OnOneMachine) == 0 {
 		return ""
 	}
-	voters := in.state.Cluster().Voters()
+	voters := v.State.Cluster().Voters()
 	var names []string
 	for _, id := range led.OnOneMachine {
 		if address, stillVotes := voters[id]; stillVotes {
-			names = append(names, in.nameOf(address))
+			names = append(names, v.Names.Of(address))
 		}
 	}
 	if len(voters) < 3 || 2*len(names) <= len(voters) {
@@ -67,13 +67,13 @@ type machineLog struct {
 	warned bool
 }
 
-func (l *machineLog) update(in *Instance, warning string) {
+func (l *machineLog) update(env *proc.Env, warning string) {
 	if warning == "" {
-		*l = machineLog{since: in.Uptime()}
+		*l = machineLog{since: env.Uptime()}
 		return
 	}
-	if !l.warned && in.Uptime()-l.since >= timing.ProvenAge {
-		in.Log.Warn("one machine hosts a quorum", "health", warning)
+	if !l.warned && env.Uptime()-l.since >= timing.ProvenAge {
+		env.Log.Warn("one machine hosts a quorum", "health", warning)
 		l.warned = true
 	}
 }

@@ -1,4 +1,4 @@
-package discovery
+package status
 
 import (
 	"context"
@@ -8,9 +8,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
 )
 
-// NamingLogger returns a logger that adds the instance's name to each record about a replica. It is silent once muted is set.
-func (in *Instance) NamingLogger(muted *atomic.Bool) *slog.Logger {
-	return slog.New(replicaLogHandler{in.Log.Handler(), muted, in.NameOfReplica})
+// Logger returns a logger like log that adds the instance's name to each record about a replica. It is silent once muted is set.
+func (n *Names) Logger(log *slog.Logger, muted *atomic.Bool) *slog.Logger {
+	return slog.New(replicaLogHandler{log.Handler(), muted, n.OfReplica})
 }
 
 type replicaLogHandler struct {

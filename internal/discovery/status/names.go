@@ -1,4 +1,4 @@
-package discovery
+package status
 
 import (
 	"cmp"
@@ -7,20 +7,22 @@ import (
 	"sync"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
 )
 
 // maxNamedReplicas leaves room for former members, which the history of member changes still shows.
 const maxNamedReplicas = 128
 
-// hostnames holds the names under which operators see the instances. No decision depends on them.
-type hostnames struct {
+// Names holds the names under which operators see the instances. It is safe for concurrent use, and the caller may hold any lock.
+type Names struct {
 	mu        sync.Mutex // acquired last; guards the fields below
 	byAddress map[string]report.Label
 	cluster   *report.Cluster // the one that the instance follows, or else has last heard of
 	byReplica map[uint64]namedAddress
 }
 
-func newHostnames() *hostnames { return &hostnames{byAddress: make(map[string]report.Label)} }
+// NewNames returns the names of an instance that has heard of no other.
+func NewNames() *Names { return &Names{byAddress: make(map[string]report.Label)} }
 
 type namedAddress struct {
 	report.Label
@@ -28,28 +30,28 @@ type namedAddress struct {
 }
 
 // at returns the label of the instance at address, or the zero value.
-func (n *hostnames) at(address string) report.Label {
+func (n *Names) at(address string) report.Label {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.byAddress[address]
 }
 
-// ofReplica returns the instance that hosts or has hosted a replica, or the zero value.
-func (n *hostnames) ofReplica(id uint64) namedAddress {
+// hostOf returns the instance that hosts or has hosted a replica, or the zero value.
+func (n *Names) hostOf(id uint64) namedAddress {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.byReplica[id]
 }
 
 // lastCluster returns the cluster whose replicas are named, or nil.
-func (n *hostnames) lastCluster() *report.Cluster {
+func (n *Names) lastCluster() *report.Cluster {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.cluster
 }
 
-// learn takes in the names in a report, which may be the instance's own. followed is the instance's cluster, or nil.
-func (n *hostnames) learn(r *report.Report, followed *report.Cluster, ownAddress string) {
+// Learn takes in the names in a report, which may be the instance's own. followed is the instance's cluster, or nil.
+func (n *Names) Learn(r *report.Report, followed *report.Cluster, ownAddress string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.byAddress[r.Address] = r.Label.Clean()
@@ -81,29 +83,34 @@ func (n *hostnames) learn(r *report.Report, followed *report.Cluster, ownAddress
 }
 
 // keepOnly drops the labels of the addresses that are not needed.
-func (n *hostnames) keepOnly(isNeeded func(address string) bool) {
+func (n *Names) keepOnly(isNeeded func(address string) bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	maps.DeleteFunc(n.byAddress, func(address string, _ report.Label) bool { return !isNeeded(address) })
 }
 
-// nameOf names the instance at address in a message. The caller may hold any lock.
-func (in *Instance) nameOf(address string) string { return in.names.at(address).At(address) }
+// Of names the instance at address in a message.
+func (n *Names) Of(address string) string { return n.at(address).At(address) }
 
-// NameOfReplica is like nameOf for the instance that hosts or has hosted a replica. It returns "" if that is unknown.
-func (in *Instance) NameOfReplica(id uint64) string {
-	n := in.names.ofReplica(id)
-	return n.At(n.address)
+// OfReplica is like Of for the instance that hosts or has hosted a replica. It returns "" if that is unknown.
+func (n *Names) OfReplica(id uint64) string {
+	host := n.hostOf(id)
+	return host.At(host.address)
 }
 
-// refreshNamesLocked updates the own label, and drops those that are neither listed, nor in contact, nor a member's.
-func (in *Instance) refreshNamesLocked() {
-	if in.cfg.Client.Keys != nil {
-		keys := in.cfg.Client.Keys()
-		in.state.Label.Key = keys[len(keys)-1]
+// Labels returns the labels of the members of c, by replica ID.
+func (n *Names) Labels(c *report.Cluster) map[uint64]report.Label {
+	labels := make(map[uint64]report.Label)
+	for _, m := range c.Members {
+		labels[m.ID] = n.hostOf(m.ID).Label
 	}
-	members := in.state.Sightings.Addresses()
-	in.names.keepOnly(func(address string) bool {
-		return address == in.state.Address() || in.contacts[address] != nil || in.state.List.Has(address) || slices.Contains(members, address)
+	return labels
+}
+
+// Prune drops the labels of the addresses that are neither listed, nor in contact, nor a member's.
+func (n *Names) Prune(s *state.State) {
+	members := s.Sightings.Addresses()
+	n.keepOnly(func(address string) bool {
+		return address == s.Address() || s.Peers[address] != nil || s.List.Has(address) || slices.Contains(members, address)
 	})
 }

@@ -1,4 +1,4 @@
-package discovery
+package status
 
 import (
 	"cmp"
@@ -16,7 +16,7 @@ import (
 )
 
 // This file finds out whether a cluster has fewer voters than its listed instances allow. The leader removes a voter that
-// has failed, so the remaining voters alone look healthy. No decision depends on this file.
+// has failed, so the remaining voters alone look healthy.
 
 // voteAllowance is how long a listed instance may go without a vote in an ordinary update. A new instance may first have
 // to be proven, and an instance that has stopped stays in cached lists.
@@ -42,61 +42,59 @@ type voteWait struct {
 // or stops. Every instance keeps them, so that they outlast a change of the leader.
 type voteWaits map[string]voteWait
 
-// updateVoteWaitsLocked begins, continues and ends the waits.
-func (in *Instance) updateVoteWaitsLocked() {
-	before := in.voteWaits
-	in.voteWaits = nil
-	voters := slices.Collect(maps.Values(in.state.Cluster().Voters()))
-	mayLackVoters := len(voters) < votersFor(len(in.state.List.Addresses))
-	if !in.state.IsEstablished() || !mayLackVoters {
+// UpdateVoteWaits begins, continues and ends the waits.
+func (v *View) UpdateVoteWaits() {
+	before := v.voteWaits
+	v.voteWaits = nil
+	voters := slices.Collect(maps.Values(v.State.Cluster().Voters()))
+	mayLackVoters := len(voters) < votersFor(len(v.State.List.Addresses))
+	if !v.State.IsEstablished() || !mayLackVoters {
 		return
 	}
-	in.voteWaits = make(voteWaits)
-	for _, address := range in.state.List.Addresses {
-		r := in.lastReportLocked(address)
-		isTooOldToHost := r != nil && r.Level < in.state.Observed.Level() // it has a warning of its own
+	v.voteWaits = make(voteWaits)
+	for _, address := range v.State.List.Addresses {
+		r := v.lastReport(address)
+		isTooOldToHost := r != nil && r.Level < v.State.Observed.Level() // it has a warning of its own
 		if slices.Contains(voters, address) || isTooOldToHost {
 			continue
 		}
 		w, wasWaiting := before[address]
 		beginsToLeave := r != nil && r.Leaving && !w.hasLeft
 		if !wasWaiting || beginsToLeave {
-			w.since = in.Uptime()
+			w.since = v.Env.Uptime()
 			w.hasLeft = beginsToLeave
 		}
 		if r != nil && !r.Leaving {
-			isLostReplica := r.Replica != nil && in.exchangeErrorLocked(address) != nil
+			isLostReplica := r.Replica != nil && v.exchangeError(address) != nil
 			w.hasFailure = w.hasFailure || isLostReplica || r.HostErr != ""
 		}
-		in.voteWaits[address] = w
+		v.voteWaits[address] = w
 	}
 }
 
-// lastReportLocked returns the latest report of the instance at address, however old that is, or nil.
-func (in *Instance) lastReportLocked(address string) *report.Report {
-	if c := in.contacts[address]; c != nil && address != in.state.Address() {
-		return c.Report
+// lastReport returns the latest report of the instance at address, however old that is, or nil.
+func (v *View) lastReport(address string) *report.Report {
+	if p := v.State.Peers[address]; p != nil && address != v.State.Address() {
+		return p.Report
 	}
-	return in.reportFromLocked(address)
+	return v.reportFrom(address)
 }
 
-// addPlacement adds to a summary what only the leader knows of the instances, since only the leader hears from all.
-func (in *Instance) addPlacement(s *report.Summary) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.updateVoteWaitsLocked()
-	s.Shortfall = in.findShortfallLocked()
-	s.OnOneMachine = in.findQuorumOnOneMachineLocked()
+// AddPlacement adds to a summary what only the leader knows of the instances, since only the leader hears from all.
+func (v *View) AddPlacement(s *report.Summary) {
+	v.UpdateVoteWaits()
+	s.Shortfall = v.findShortfall()
+	s.OnOneMachine = v.findQuorumOnOneMachine()
 }
 
-// findShortfallLocked returns nil unless the cluster has too few voters for a reason other than an ordinary update.
-func (in *Instance) findShortfallLocked() *report.Shortfall {
+// findShortfall returns nil unless the cluster has too few voters for a reason other than an ordinary update.
+func (v *View) findShortfall() *report.Shortfall {
 	var broken, passedOver []string // both are overdue
 	ready := 0                      // instances that could take a vote now
-	for _, address := range slices.Sorted(maps.Keys(in.voteWaits)) {
-		w := in.voteWaits[address]
-		isOverdue := w.hasFailure || in.Uptime()-w.since >= voteAllowance
-		couldVote := in.couldVoteLocked(address)
+	for _, address := range slices.Sorted(maps.Keys(v.voteWaits)) {
+		w := v.voteWaits[address]
+		isOverdue := w.hasFailure || v.Env.Uptime()-w.since >= voteAllowance
+		couldVote := v.couldVote(address)
 		switch {
 		case isOverdue && !couldVote:
 			broken = append(broken, address)
@@ -108,7 +106,7 @@ func (in *Instance) findShortfallLocked() *report.Shortfall {
 	}
 
 	// The number of voters is odd, so one broken instance also costs a healthy instance its vote.
-	voters := len(in.state.Cluster().Voters())
+	voters := len(v.State.Cluster().Voters())
 	named := broken
 	instances := voters + len(broken) + len(passedOver) + ready
 	if len(broken) == 0 {
@@ -119,39 +117,39 @@ func (in *Instance) findShortfallLocked() *report.Shortfall {
 		return nil
 	}
 
-	s := &report.Shortfall{Wanted: votersFor(instances), Since: in.Clock.Now(), Reason: in.describeNonVotersLocked(named).String()}
-	if last := in.state.Observed.Summary; last != nil && last.Shortfall != nil {
+	s := &report.Shortfall{Wanted: votersFor(instances), Since: v.Env.Clock.Now(), Reason: v.describeNonVoters(named).String()}
+	if last := v.State.Observed.Summary; last != nil && last.Shortfall != nil {
 		s.Since = last.Shortfall.Since
 	}
 	return s
 }
 
-// couldVoteLocked reports whether the instance at address hosts a replica that has caught up, and is likely to stay.
+// couldVote reports whether the instance at address hosts a replica that has caught up, and is likely to stay.
 // A new leader assumes so until it has called the instance.
-func (in *Instance) couldVoteLocked(address string) bool {
-	r := in.reportFromLocked(address)
+func (v *View) couldVote(address string) bool {
+	r := v.reportFrom(address)
 	if r == nil {
-		return in.exchangeErrorLocked(address) == nil
+		return v.exchangeError(address) == nil
 	}
-	hasCaughtUp := r.Follows(in.state.Cluster()) && r.Running()
+	hasCaughtUp := r.Follows(v.State.Cluster()) && r.Running()
 	return hasCaughtUp && !r.Leaving && r.Crashes == 0
 }
 
-// describeNonVotersLocked says why the instances at the addresses have no vote. The step and the details are those of
+// describeNonVoters says why the instances at the addresses have no vote. The step and the details are those of
 // the first problem.
-func (in *Instance) describeNonVotersLocked(addresses []string) health.Message {
+func (v *View) describeNonVoters(addresses []string) health.Message {
 	var all []health.Message
 	var silent []string
 	for _, address := range addresses {
-		r := in.reportFromLocked(address)
+		r := v.reportFrom(address)
 		if r == nil {
 			silent = append(silent, address)
 		} else if len(all) < maxNamedInstances {
-			all = append(all, in.describeNonVoterLocked(r))
+			all = append(all, v.describeNonVoter(r))
 		}
 	}
 	if len(silent) > 0 {
-		m := in.describeSilenceLocked(silent)
+		m := v.describeSilence(silent)
 		m.Step = cmp.Or(m.Step, "Restart or replace each instance that has crashed or hangs. If it is running, check its network, CPU and disk. "+
 			"If it has exited for good, remove it from the discovery list")
 		all = append(all, m)
@@ -163,10 +161,10 @@ func (in *Instance) describeNonVotersLocked(addresses []string) health.Message {
 	return health.Message{Problem: strings.Join(problems, "; "), Step: all[0].Step, Details: all[0].Details}
 }
 
-// describeNonVoterLocked says why the sender of r has no vote.
-func (in *Instance) describeNonVoterLocked(r *report.Report) health.Message {
+// describeNonVoter says why the sender of r has no vote.
+func (v *View) describeNonVoter(r *report.Report) health.Message {
 	const readLogs = "Read the logs of that instance and of the leader, and check the instance's network and disk. If this lasts, replace the instance"
-	name := in.nameOf(r.Address)
+	name := v.Names.Of(r.Address)
 	switch {
 	case r.HostErr != "":
 		return health.Message{
@@ -176,12 +174,12 @@ func (in *Instance) describeNonVoterLocked(r *report.Report) health.Message {
 		}
 	case r.Leaving:
 		return health.Message{Problem: name + " has not finished shutting down", Step: "Find out why that instance does not exit, or keeps restarting"}
-	case r.Groups != in.cfg.Engine.Groups:
+	case r.Groups != v.State.Groups:
 		return health.Message{
-			Problem: fmt.Sprintf("%s has %d groups, and the cluster has %d", name, r.Groups, in.cfg.Engine.Groups),
+			Problem: fmt.Sprintf("%s has %d groups, and the cluster has %d", name, r.Groups, v.State.Groups),
 			Step:    "Give all instances the same Options.Groups, or undo the update that has changed it",
 		}
-	case !r.Follows(in.state.Cluster()):
+	case !r.Follows(v.State.Cluster()):
 		return health.Message{Problem: name + " has not joined this cluster", Step: "Look at the health of that instance, which says what it waits for"}
 	case r.Crashes > 0:
 		return health.Message{Problem: name + " has no vote after a crash", Step: "Find out from its log why that instance crashes"}
@@ -191,18 +189,18 @@ func (in *Instance) describeNonVoterLocked(r *report.Report) health.Message {
 	return health.Message{Problem: name + " has not been given a vote", Step: readLogs}
 }
 
-// shortfallLocked returns what the last leader has reported of too few voters, or nil.
-func (in *Instance) shortfallLocked() *health.Shortfall {
-	if led := in.state.Observed.Summary; led != nil {
+// shortfall returns what the last leader has reported of too few voters, or nil.
+func (v *View) shortfall() *health.Shortfall {
+	if led := v.State.Observed.Summary; led != nil {
 		return (*health.Shortfall)(led.Shortfall)
 	}
 	return nil
 }
 
-// shortfallWarningLocked returns the text with which the log reports too few voters, or "".
-func (in *Instance) shortfallWarningLocked() string {
-	voters := len(in.state.Cluster().Voters())
-	if s := in.shortfallLocked(); s.AppliesTo(voters) && in.hasLeaderLocked() {
+// shortfallWarning returns the text with which the log reports too few voters, or "".
+func (v *View) shortfallWarning() string {
+	voters := len(v.State.Cluster().Voters())
+	if s := v.shortfall(); s.AppliesTo(voters) && v.hasLeader() {
 		return s.Describe(voters)
 	}
 	return ""

@@ -1,4 +1,4 @@
-package discovery
+package status
 
 import (
 	"errors"
@@ -8,47 +8,45 @@ import (
 	"syscall"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
-// This file describes the listed addresses from which an instance has no report. No decision depends on it.
+// This file describes the listed addresses from which an instance has no report.
 
-// A wrongResponse is the failure of an exchange with a process that does respond.
-type wrongResponse struct{ error }
-
-// silentAddressesLocked returns the listed addresses at which the latest exchange has failed. Only the founder calls
+// silentAddresses returns the listed addresses at which the latest exchange has failed. Only the founder calls
 // every address, so a missing report alone shows nothing.
-func (in *Instance) silentAddressesLocked() []string {
-	return slices.DeleteFunc(slices.Clone(in.state.List.Addresses), func(address string) bool {
-		return address == in.state.Address() || in.exchangeErrorLocked(address) == nil
+func (v *View) silentAddresses() []string {
+	return slices.DeleteFunc(slices.Clone(v.State.List.Addresses), func(address string) bool {
+		return address == v.State.Address() || v.exchangeError(address) == nil
 	})
 }
 
-func (in *Instance) exchangeErrorLocked(address string) error {
-	if c := in.contacts[address]; c != nil {
-		return c.Err
+func (v *View) exchangeError(address string) error {
+	if p := v.State.Peers[address]; p != nil {
+		return p.Err
 	}
 	return nil
 }
 
-// describeSilenceLocked says why there is no report from the addresses. There must be at least one.
-func (in *Instance) describeSilenceLocked(addresses []string) health.Message {
+// describeSilence says why there is no report from the addresses. There must be at least one.
+func (v *View) describeSilence(addresses []string) health.Message {
 	respondsWithError := func(address string) bool {
-		err := in.exchangeErrorLocked(address)
-		return peer.IsRejected(err) || errors.As(err, new(wrongResponse))
+		err := v.exchangeError(address)
+		return peer.IsRejected(err) || errors.As(err, new(exchange.WrongResponse))
 	}
 	var silent []string
 	for _, address := range addresses {
 		if !respondsWithError(address) {
-			silent = append(silent, in.nameOf(address))
+			silent = append(silent, v.Names.Of(address))
 		}
 	}
 	if i := slices.IndexFunc(addresses, respondsWithError); i >= 0 { // it comes first, since a restart would not help
-		err := in.exchangeErrorLocked(addresses[i])
+		err := v.exchangeError(addresses[i])
 		m := health.Message{
-			Problem: in.nameOf(addresses[i]) + " responds with an error: " + printable.Escape(err.Error()),
+			Problem: v.Names.Of(addresses[i]) + " responds with an error: " + printable.Escape(err.Error()),
 			Step:    stepForError(err),
 		}
 		if len(silent) > 0 {
@@ -57,7 +55,7 @@ func (in *Instance) describeSilenceLocked(addresses []string) health.Message {
 		return m
 	}
 	m := health.Message{Problem: health.DescribeSilence(silent)}
-	if err := in.exchangeErrorLocked(addresses[0]); err != nil {
+	if err := v.exchangeError(addresses[0]); err != nil {
 		m.Details = printable.Escape(silent[0] + ": " + describeExchangeError(err) + listenHint(addresses[0], err))
 	}
 	return m
@@ -74,11 +72,11 @@ func stepForError(err error) string {
 	return "If this lasts, compare the options, certificates and discovery lists of the instances"
 }
 
-// silenceObstacleLocked says that a founding waits for the addresses. It does not mention that they could leave the
+// silenceObstacle says that a founding waits for the addresses. It does not mention that they could leave the
 // list instead: an operator who unlists a running instance risks a second cluster.
-func (in *Instance) silenceObstacleLocked(addresses []string) string {
+func (v *View) silenceObstacle(addresses []string) string {
 	const rule = "to bootstrap a new cluster, every address in the discovery list must respond"
-	m := in.describeSilenceLocked(addresses)
+	m := v.describeSilence(addresses)
 	if m.Details == "" {
 		m.Details = rule
 	} else {
