@@ -54,9 +54,6 @@ func (in *Instance) contactLocked(address string) *contact {
 	return c
 }
 
-// silenceLimit returns the time after which a silent instance or replica counts as unreachable.
-func (in *Instance) silenceLimit() time.Duration { return in.state.SilenceLimit(in.now()) }
-
 // reportFromLocked returns the current report of the instance at address, which may be this one, or nil if it does not
 // answer.
 func (in *Instance) reportFromLocked(address string) *report.Report {

@@ -19,12 +19,6 @@ func (in *Instance) signalLocked() {
 	in.Changed.Notify()
 }
 
-// isSteadyLocked reports whether the instance has its place in a running cluster, and so needs to do little.
-func (in *Instance) isSteadyLocked() bool {
-	clusterRuns := in.hasLeaderLocked() && in.state.IsEstablished()
-	return clusterRuns && proc.IsClosed(in.joined) && !in.state.Leaving && !in.state.Pause.Blocks()
-}
-
 // targetsLocked returns the addresses with which to exchange reports in this round. The table in
 // docs/design/discovery-availability.md gives the rule. Only a founder talks to everybody, so the traffic is linear in their number.
 func (in *Instance) targetsLocked() (targets []string) {
@@ -116,7 +110,7 @@ func (in *Instance) reportLocked() *report.Report {
 	r.Machine = in.cfg.Engine.BootID
 	r.Level = in.MaxLevel
 	r.Age = in.ageLocked()
-	r.Leaving = in.state.Leaving || in.moving
+	r.Leaving = in.state.Leaving || in.address.moving
 	r.Hurried = in.hurried
 	r.Available = in.isAvailableLocked()
 

@@ -62,8 +62,6 @@ func (in *Instance) Foundings() (count uint64, founded time.Time) {
 	return in.state.Foundings(), founded
 }
 
-func (in *Instance) hasLeaderLocked() bool { return in.state.HasLeader(in.now()) }
-
 // learnLocked updates what the instance knows of its cluster from a report, which may be its own. listsUs tells whether
 // the sender's list names this instance.
 func (in *Instance) learnLocked(now state.Time, r *report.Report, listsUs bool) {

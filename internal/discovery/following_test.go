@@ -39,7 +39,9 @@ func TestTransitionsTakeEffect(t *testing.T) {
 			in.answer(9)
 			time.Sleep(timing.MaxAnswerAge + in.times.Stuck)
 			in.answer(9)
-			require.NoError(in.t, in.moveAfterHandover(addr(1), addrs(9)))
+			change := in.address.moveAfterHandover(addr(1), addrs(9))
+			require.NoError(in.t, change.err)
+			in.changeAddress(change)
 		}, false},
 		{"a voter is removed", voter, func(in *testInstance) { in.hear(voterReport(clusterOf(1, 2, 2), 2)) }, false},
 		{"a voter's cluster is replaced", voter, func(in *testInstance) { in.hear(&report.Report{Address: addr(3), Replaced: own.ID}) }, true},

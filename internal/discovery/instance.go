@@ -5,9 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"net/netip"
 	"os"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -47,11 +45,11 @@ type Config struct {
 // An Instance is one process's part in discovery. It runs the loops and does the I/O. Package state has what the instance
 // knows, and package rules decides what the instance may do.
 type Instance struct {
-	*proc.Env
+	*sharedState
 	cfg         Config
 	times       timing.Times
 	names       *status.Names
-	resolver    resolver
+	address     *ownAddress
 	dir         *dir.Directory
 	recorder    recorder
 	schedule    raft.Schedule                  // shared with the hosted replica
@@ -60,19 +58,12 @@ type Instance struct {
 	servesUntil atomic.Int64                   // a copy of state.Pause.ServesUntil, which lets a request check it without mu
 	wake        chan struct{}                  // makes the instance exchange reports now
 	replan      chan struct{}                  // makes a leader plan the members now
-	joined      chan struct{}                  // see Joined
 
-	tableTimeout raft.Timeout     // for the leader's table of instances
-	formerRecord *record.Record   // what the directory had at the start, whoever left it; after New, only listLoop uses it
-	checkedList  []string         // the answer by which the own name was last checked; only listLoop uses it
-	listener     *movableListener // nil until the instance listens; after New, only listLoop uses it
+	tableTimeout raft.Timeout   // for the leader's table of instances
+	formerRecord *record.Record // what the directory had at the start, whoever left it; after New, only listLoop uses it
 
-	mu       sync.Mutex   // guards the fields below; acquired before the mutexes of the client
-	state    *state.State // call applyStateLocked after a transition that changes the cluster or its members, or stops the replica
+	// mu guards the fields below.
 	lifetime lifetime
-
-	ownIP  netip.Addr // see watchOwnIP
-	moving bool       // the list has this machine under another address, which the instance takes once it hosts no replica
 
 	contacts    map[string]*contact // one for each of state.Peers
 	turn        int                 // position in the list of the next address to try in a search
@@ -94,13 +85,12 @@ type Instance struct {
 // New checks the directory and, if the address is known, listens. The caller must then call Start or Close.
 func New(cfg Config) (*Instance, error) {
 	in := &Instance{
-		Env:      proc.New(cfg.Process),
-		cfg:      cfg,
-		names:    status.NewNames(),
-		contacts: make(map[string]*contact),
-		wake:     make(chan struct{}, 1),
-		replan:   make(chan struct{}, 1),
-		joined:   make(chan struct{}),
+		sharedState: &sharedState{Env: proc.New(cfg.Process), joined: make(chan struct{})},
+		cfg:         cfg,
+		names:       status.NewNames(),
+		contacts:    make(map[string]*contact),
+		wake:        make(chan struct{}, 1),
+		replan:      make(chan struct{}, 1),
 	}
 	in.times = timing.Derive(in.Env)
 	in.state = state.New(state.Config{
@@ -124,7 +114,8 @@ func New(cfg Config) (*Instance, error) {
 		in.cfg.Engine.MountID = dir.MountID
 	}
 	in.view = in.newView()
-	in.setUpResolver()
+	in.address = &ownAddress{sharedState: in.sharedState, engine: &in.cfg.Engine, serveAt: in.serveAt}
+	in.address.setUpResolver()
 
 	err := in.readBackup()
 	if err == nil {
@@ -159,19 +150,6 @@ func (in *Instance) buffersLog() bool {
 	e := in.cfg.Engine
 	e.Dir = in.dir.LockedPath()
 	return e.CacheID() != ""
-}
-
-// now reads the clocks for a rule or a transition. The lease clock comes first, since it reveals a pause of the process.
-// The other clocks must then be from after that pause.
-func (in *Instance) now() state.Time {
-	lease := in.LeaseClock()
-	return state.Time{
-		Lease:          lease,
-		Uptime:         in.Uptime(),
-		Wall:           in.Clock.Now(),
-		ReadSlack:      in.Scheduling.Slack(raft.GoroutineWakeupsPerRead),
-		HandshakeSlack: in.Scheduling.Slack(raft.GoroutineWakeupsPerHandshake),
-	}
 }
 
 // sleepAtLeast sleeps for d or until wake is ready, but at least for minPause. It reports whether the instance still runs.

@@ -25,7 +25,7 @@ func (in *Instance) listLoop() {
 		if err == nil {
 			hasAnswered = true
 			addresses = in.latestAnswer(addresses, askedAt)
-			in.findAddress(addresses)
+			in.changeAddress(in.address.find(addresses))
 		}
 		in.recordAnswer(addresses, err, askedAt)
 		in.askForLaterAnswer()
@@ -69,6 +69,7 @@ func (in *Instance) recordAnswer(addresses []string, err error, askedAt time.Dur
 	}
 	for _, address := range rules.ForgettableAddresses(in.state, now) {
 		in.state.List.Forget(address)
+		in.address.rooted.forget(address)
 	}
 }
 
@@ -101,9 +102,7 @@ func (in *Instance) discover(timeout *raft.Timeout) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("discovery has failed: %w", err)
 	}
-	in.mu.Lock()
-	in.state.List.RecordRooted(answer)
-	in.mu.Unlock()
+	in.address.rooted.record(answer)
 	return list.Normalize(answer)
 }
 

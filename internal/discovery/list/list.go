@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"maps"
-	"net"
 	"slices"
 	"strings"
 	"time"
@@ -34,14 +33,13 @@ type List struct {
 	since     time.Duration            // when the first of the consecutive answers with these addresses was requested; 0 after an error
 	changes   int                      // since the list was last settled
 	lastNamed map[string]time.Duration // by address
-	rooted    map[string]bool          // the hosts of those addresses that were written with a trailing dot
 	maxAge    time.Duration            // see AnswerAge
 	history   answerHistory
 }
 
 // New returns a list without an answer. Its answers may be out of date by answerAge.
 func New(answerAge time.Duration) *List {
-	return &List{maxAge: answerAge, lastNamed: make(map[string]time.Duration), rooted: make(map[string]bool)}
+	return &List{maxAge: answerAge, lastNamed: make(map[string]time.Duration)}
 }
 
 // AnswerAge returns how long a founding must suspect an answer of being out of date.
@@ -119,30 +117,7 @@ func (l *List) WasNamed(address string) bool {
 }
 
 // Forget drops what is remembered of an address that has left the list.
-func (l *List) Forget(address string) {
-	host, _, _ := net.SplitHostPort(address)
-	delete(l.lastNamed, address)
-	delete(l.rooted, host)
-}
-
-// RecordRooted notes the hosts that end in a dot. An address is compared without it, but a lookup would then try the
-// search domains.
-func (l *List) RecordRooted(answer []string) {
-	for _, address := range answer {
-		host, _, _ := net.SplitHostPort(address)
-		if name, isRooted := strings.CutSuffix(strings.ToLower(host), "."); isRooted {
-			l.rooted[name] = true
-		}
-	}
-}
-
-// HostAsListed returns host with the trailing dot that an answer gave it, if any.
-func (l *List) HostAsListed(host string) string {
-	if l.rooted[host] {
-		return host + "."
-	}
-	return host
-}
+func (l *List) Forget(address string) { delete(l.lastNamed, address) }
 
 // Problem says what is wrong with the list of the instance at address, or "" if nothing is. address is "" if the
 // instance has found none.
