@@ -1,10 +1,7 @@
 package discovery
 
 import (
-	"net"
-
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
@@ -20,19 +17,6 @@ func (in *Instance) listenAsConfigured() error {
 		in.setAddress(hostport.Canonical(in.cfg.Engine.Address))
 	}
 	return err
-}
-
-// serveAt replaces the transport with one that accepts from listener, or only dials if that is nil.
-func (in *Instance) serveAt(listener net.Listener) {
-	engine := in.cfg.Engine
-	t := peer.New(peer.Config{
-		Self:     peer.Identity{Cluster: in.Cluster, ElectionTimeout: in.ElectionTimeout},
-		Listener: listener, Network: engine.Network(), Auth: engine.Auth, InstanceStream: in.serve,
-		Logger: in.Log, CPUStarvationSlack: in.Scheduling.Slack, Schedule: &in.schedule,
-	})
-	in.closeTransport()
-	in.transport.Store(t)
-	t.Open()
 }
 
 // changeAddress carries out what an answer of Discover means for the address.
@@ -74,7 +58,7 @@ func (in *Instance) setAddress(address string) {
 	}
 	in.state.SetAddress(in.now(), address)
 	in.applyStateLocked()
-	delete(in.contacts, address)
+	delete(in.contacts.byAddress, address)
 	in.mu.Unlock()
 	in.watchOwnIP(address)
 }

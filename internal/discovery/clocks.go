@@ -174,7 +174,7 @@ func (in *Instance) compareClocksLocked(addresses []string, quorum int) *clockCo
 	now := in.LeaseClock()
 	var others []peerClock
 	for _, address := range addresses {
-		c := in.contacts[address]
+		c := in.contacts.byAddress[address]
 		wasRead := c != nil && c.clock.unixMilli != 0
 		if wasRead && now-c.clock.to < in.silenceLimit() {
 			others = append(others, peerClock{address, c.clock})
@@ -189,8 +189,8 @@ func (in *Instance) leadClocksLocked() {
 		return
 	}
 	var followers []string
-	for address, c := range in.contacts {
-		if c.Report != nil && c.Report.Follows(in.state.Cluster()) {
+	for address, p := range in.state.Peers {
+		if p.Report != nil && p.Report.Follows(in.state.Cluster()) {
 			followers = append(followers, address)
 		}
 	}
@@ -202,7 +202,7 @@ func (in *Instance) leadClocksLocked() {
 func (in *Instance) readClockLocked(r *report.Report, askedAt time.Duration) {
 	now := in.LeaseClock()
 	latest := reading{r.Clock, askedAt, now}
-	in.contactLocked(r.Address).clock = latest
+	in.contacts.atLocked(r.Address).clock = latest
 	if in.clocks.ofFounding != nil && latest.unixMilli != 0 { // the other clocks may be set during the grace period too
 		in.clocks.ofFounding.update(peerClock{r.Address, latest})
 	}

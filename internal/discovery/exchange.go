@@ -2,99 +2,149 @@ package discovery
 
 import (
 	"cmp"
-	"slices"
+	"context"
+	"fmt"
+	"net"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
+	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// signalLocked makes the loops and the waiting dials act on a change.
-func (in *Instance) signalLocked() {
-	proc.Signal(in.wake)
-	proc.Signal(in.replan)
-	in.Changed.Notify()
+// This file writes and reads the messages that an instance exchanges with the others.
+
+// serveAt replaces the transport with one that accepts from listener, or only dials if that is nil.
+func (in *Instance) serveAt(listener net.Listener) {
+	engine := in.cfg.Engine
+	t := peer.New(peer.Config{
+		Self:     peer.Identity{Cluster: in.Cluster, ElectionTimeout: in.ElectionTimeout},
+		Listener: listener, Network: engine.Network(), Auth: engine.Auth, InstanceStream: in.serve,
+		Logger: in.Log, CPUStarvationSlack: in.Scheduling.Slack, Schedule: &in.schedule,
+	})
+	in.contacts.closeTransport()
+	in.contacts.transport.Store(t)
+	t.Open()
 }
 
-// targetsLocked returns the addresses with which to exchange reports in this round. The table in
-// docs/design/discovery-availability.md gives the rule. Only a founder talks to everybody, so the traffic is linear in their number.
-func (in *Instance) targetsLocked() (targets []string) {
-	s := in.state
-	listed := s.List.Addresses
-	waitsForList := s.Cluster() == nil && !s.List.Has(s.Address())
-	if s.Address() == "" || waitsForList {
-		return nil
+// exchange sends request with this instance's report over s, or over a new stream if s is nil, and takes in the report
+// of the response. It returns the stream unless it fails. It needs no timeout, since a stream closes when its other end
+// falls silent.
+func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream, request exchange.Message) (response exchange.Message, _ *peer.Stream, err error) {
+	startedAt := in.Uptime()
+	isNew := s == nil
+	if isNew {
+		s, err = in.contacts.dial(ctx, address)
+		if err != nil && ctx.Err() == nil {
+			in.noteDialError(ctx, address, err)
+		}
 	}
-	hasLeader := in.hasLeaderLocked()
-	if !hasLeader || !s.IsEstablished() { // an unlisted instance that still answers shows that the list is incomplete
-		targets = append(s.Sightings.Addresses(), in.delistedLocked()...)
+	askedAt := in.LeaseClock()
+	if err == nil {
+		defer context.AfterFunc(ctx, s.Close)()
+		if err = exchange.Send(s, in.withReport(request, address)); err == nil {
+			response, err = exchange.ReceiveResponse(s, request)
+		}
+	}
+	if err == nil {
+		in.noteMessage(address, &response)
 	}
 	switch {
-	case s.Pause.ResumedAt != 0:
-		return slices.Concat(targets, s.Sightings.Addresses(), listed)
-	case !hasLeader:
-		return slices.Concat(targets, in.foundingTargetsLocked(), rules.ResumeTargets(s, in.now()))
-	case !s.IsLeader() && rules.MostMembers(s.Cluster(), s.List.Has):
-		return append(targets, s.Leader())
-	case !s.IsLeader():
-		return append(targets, s.Leader(), in.searchLocked())
+	case err != nil:
+	case response.Report == nil:
+		err = exchange.WrongResponse("the process there is no instance")
+	case response.Report.Address == "":
+		err = exchange.WrongResponse("the instance there is missing from its own discovery list")
+	case response.Report.Address != address:
+		err = exchange.WrongResponse(fmt.Sprintf("the instance there has the address %q: each must be listed once, under its Address", response.Report.Address))
+	default:
+		in.observe(&response)
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		in.peerAtLocked(address).TriedAt = startedAt
+		in.readClockLocked(response.Report, askedAt)
+		return response, s, nil
 	}
-	for _, m := range s.Cluster().Members {
-		targets = append(targets, m.Address)
+	if s != nil {
+		s.Close()
 	}
-	for _, address := range listed {
-		c := in.contacts[address]
-		lacksReport := c == nil || in.Uptime()-c.HeardAt > in.times.ReportDue
-		// The clocks of all instances count until there are members.
-		needsClock := c != nil && !s.IsEstablished() && in.Uptime()-c.calledAt >= in.times.Unit
-		if lacksReport || needsClock {
-			targets = append(targets, address)
-		}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.contacts.atLocked(address).calledAt = in.Uptime()
+	p := in.peerAtLocked(address)
+	p.Err = err
+	p.FailedAt = in.Uptime()
+	if isNew {
+		p.TriedAt = startedAt
 	}
-	return targets
+	return response, nil, err
 }
 
-// foundingTargetsLocked returns the listed addresses at which an instance without a leader looks for a cluster or its
-// founder.
-func (in *Instance) foundingTargetsLocked() (targets []string) {
-	listed := in.state.List.Addresses
-	if len(listed) == 0 || rules.IsFounder(in.state, in.now()) {
-		return listed
+// withReport adds this instance's report to a message for the instance at address.
+func (in *Instance) withReport(m exchange.Message, address string) exchange.Message {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	m.Report = in.reportLocked()
+	m.ListsYou = in.state.List.Has(address)
+	m.Stalled = in.rollout.stalled
+	if p := in.state.Peers[address]; p != nil && p.Report != nil {
+		m.ListsYourCluster = rules.MostMembers(p.Report.Cluster, in.state.List.Has)
+		m.Promise = rules.PromiseTo(in.state, in.now(), p)
 	}
-	founder := listed[0]
-	if !in.cfg.Engine.Join {
-		founder = rules.Founder(in.state, in.now())
-	}
-	// Those before the founder may recover. As many after it are tried, since all but this instance may have Join.
-	position, _ := slices.BinarySearch(listed, founder)
-	targets = slices.Clone(listed[:min(2*position+1, len(listed))])
-	r := in.reportFromLocked(founder)
-	if r == nil || r.CannotFound {
-		targets = append(targets, in.searchLocked())
-	}
-	if r != nil && !r.Follows(in.state.Cluster()) {
-		for _, address := range r.Cluster.Voters() {
-			if in.state.List.Has(address) {
-				targets = append(targets, address)
-			}
-		}
-	}
-	return targets
+	return m
 }
 
-// searchLocked returns the listed addresses in turn. It mostly returns "", since each opens a connection.
-func (in *Instance) searchLocked() string {
-	listed := in.state.List.Addresses
-	if in.Uptime() < in.searchAfter {
-		return ""
+// serve handles the requests that another instance sends over a stream.
+func (in *Instance) serve(s *peer.Stream) {
+	for {
+		request, err := exchange.ReceiveRequest(s)
+		switch {
+		case err != nil:
+			return
+		case request.Link != nil:
+			in.serveLink(request.Link, s)
+			return
+		case request.Call != nil:
+			Forwarding(in).Serve(request.Call, s)
+			return
+		case request.Table:
+			_ = exchange.Send(s, exchange.Message{Rows: in.knownRows()}) // after a failure, the next receive fails too
+			continue
+		case request.Report == nil:
+			return
+		}
+		in.noteMessage(request.Report.Address, &request)
+		in.observe(&request)
+		var response exchange.Message
+		switch {
+		case request.Proposal != nil:
+			response.Carryover, err = in.accept(in.Ctx, request.Proposal)
+		case request.Invitation != nil:
+			err = in.acceptInvitation(request.Invitation, request.Report)
+		case request.Promote != 0:
+			err = in.promote(request.Report.Cluster, request.Promote)
+		case request.Retire != 0:
+			in.retire(request.Report.Cluster, request.Retire)
+		}
+		if err != nil {
+			response.Refusal = err.Error()
+		}
+		if exchange.Send(s, in.withReport(response, request.Report.Address)) != nil {
+			return
+		}
 	}
-	own, _ := slices.BinarySearch(listed, in.state.Address()) // so that the instances try different addresses
-	in.turn++
-	in.searchAfter = in.Uptime() + in.times.AlmostUnit
-	return listed[(own+in.turn)%len(listed)]
+}
+
+// reportFromLocked returns the current report of the instance at address, which may be this one, or nil if it does not
+// answer.
+func (in *Instance) reportFromLocked(address string) *report.Report {
+	if address == in.state.Address() {
+		return in.reportLocked()
+	}
+	return in.state.ReportFrom(in.now(), address)
 }
 
 // reportLocked returns this instance's report.
@@ -140,7 +190,7 @@ func (in *Instance) observe(m *exchange.Message) {
 		return
 	}
 	now := in.now()
-	in.contactLocked(r.Address) // so that forgetContactsLocked finds the peer
+	in.peerAtLocked(r.Address)
 	before := in.state.ReportFrom(now, r.Address)
 	isLatest := in.state.Hear(now, &state.Message{Report: r, ListsYou: m.ListsYou, ListsYourCluster: m.ListsYourCluster, Promise: m.Promise})
 	if !isLatest {
@@ -178,12 +228,8 @@ func affectsPlan(a, b *report.Report) bool {
 	return a.Instance != b.Instance || stage(a) != stage(b)
 }
 
-// delistedLocked returns the addresses that have left the list and are due for an exchange. Those that fail are tried
-// less often, since most have ended.
-func (in *Instance) delistedLocked() []string {
-	return slices.DeleteFunc(in.state.List.Remembered(), func(address string) bool {
-		c := in.contacts[address]
-		hasJustFailed := c != nil && c.Err != nil && in.Uptime()-c.calledAt < in.times.Unit
-		return in.state.List.Has(address) || hasJustFailed
-	})
+// peerAtLocked returns the peer at address, and adds it if it is new. Every peer has a contact, by which it is forgotten.
+func (in *Instance) peerAtLocked(address string) *state.Peer {
+	in.contacts.atLocked(address)
+	return in.state.PeerAt(address)
 }

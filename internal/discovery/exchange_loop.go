@@ -14,10 +14,13 @@ func (in *Instance) exchangeLoop() {
 		in.mu.Lock()
 		in.checkPauseLocked()
 		in.maybeResumeLocked()
-		for _, address := range in.targetsLocked() {
-			in.startExchangeLocked(address)
+		for _, address := range in.contacts.targetsLocked() {
+			in.contacts.startExchangeLocked(address)
 		}
-		in.forgetContactsLocked()
+		for _, address := range in.contacts.forgetIdleLocked() {
+			delete(in.state.Peers, address)
+		}
+		in.names.Prune(in.state)
 		in.updateLabelLocked()
 		in.leadClocksLocked()
 		in.maybeFoundLocked()

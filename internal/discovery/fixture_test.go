@@ -116,7 +116,7 @@ func (in *testInstance) settle(hosts ...int) {
 // ask exchanges reports with each host.
 func (in *testInstance) ask(hosts ...int) {
 	for _, address := range addrs(hosts...) {
-		_, _ = in.call(in.Ctx, address, exchange.Message{}) // the instance records a failure
+		_, _ = in.contacts.call(in.Ctx, address, exchange.Message{}) // the instance records a failure
 	}
 }
 

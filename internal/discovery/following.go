@@ -52,6 +52,13 @@ func (in *Instance) applyStateLocked() {
 	in.signalLocked()
 }
 
+// signalLocked makes the loops and the waiting dials act on a change.
+func (in *Instance) signalLocked() {
+	proc.Signal(in.wake)
+	proc.Signal(in.replan)
+	in.Changed.Notify()
+}
+
 // Foundings returns the fields Foundings and Founded of locktype.Stats.
 func (in *Instance) Foundings() (count uint64, founded time.Time) {
 	in.mu.Lock()

@@ -67,7 +67,7 @@ func (v forwardingView) NextToDial(addresses []string) string {
 }
 
 func (v forwardingView) Dial(ctx context.Context, address string) (*peer.Stream, error) {
-	return v.in.dial(ctx, address)
+	return v.in.contacts.dial(ctx, address)
 }
 
 func (v forwardingView) NameOf(address string) string { return v.in.names.Of(address) }

@@ -55,7 +55,7 @@ func (in *Instance) found(ctx context.Context, c *report.Cluster, others []*repo
 	})
 	for i, r := range others {
 		all.Go(func() error {
-			response, err := in.call(proposing, r.Address, exchange.Message{Proposal: &report.Proposal{Cluster: c, Instance: r.Instance, Revision: r.Revision, Grace: in.cfg.Grace}})
+			response, err := in.contacts.call(proposing, r.Address, exchange.Message{Proposal: &report.Proposal{Cluster: c, Instance: r.Instance, Revision: r.Revision, Grace: in.cfg.Grace}})
 			carryovers[1+i] = response.Carryover
 			if err == nil && response.Carryover == nil {
 				err = errors.New("it has not accepted")

@@ -101,7 +101,7 @@ func (in *Instance) hostLocked(id uint64, useDir dir.UseFunc, configure func(*Re
 	e.Address = in.state.Address()
 	e.Restore = ""
 	e.RememberedIDs = members.RememberedIDs
-	e.NetListen = func(string) (net.Listener, error) { return in.transport.Load().Share(), nil }
+	e.NetListen = func(string) (net.Listener, error) { return in.contacts.transport.Load().Share(), nil }
 	e.Logger = in.names.Logger(in.Log, &h.muted)
 	configure(&cfg)
 	in.hosted = h

@@ -15,7 +15,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/discovery/status"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
@@ -50,14 +49,14 @@ type Instance struct {
 	times       timing.Times
 	names       *status.Names
 	address     *ownAddress
+	contacts    *contacts
 	dir         *dir.Directory
 	recorder    recorder
-	schedule    raft.Schedule                  // shared with the hosted replica
-	transport   atomic.Pointer[peer.Transport] // nil until the instance has an address
-	numVoters   atomic.Int32                   // of the cluster that it follows; lets the client count them without mu
-	servesUntil atomic.Int64                   // a copy of state.Pause.ServesUntil, which lets a request check it without mu
-	wake        chan struct{}                  // makes the instance exchange reports now
-	replan      chan struct{}                  // makes a leader plan the members now
+	schedule    raft.Schedule // shared with the hosted replica
+	numVoters   atomic.Int32  // of the cluster that it follows; lets the client count them without mu
+	servesUntil atomic.Int64  // a copy of state.Pause.ServesUntil, which lets a request check it without mu
+	wake        chan struct{} // makes the instance exchange reports now
+	replan      chan struct{} // makes a leader plan the members now
 
 	tableTimeout raft.Timeout   // for the leader's table of instances
 	formerRecord *record.Record // what the directory had at the start, whoever left it; after New, only listLoop uses it
@@ -65,11 +64,8 @@ type Instance struct {
 	// mu guards the fields below.
 	lifetime lifetime
 
-	contacts    map[string]*contact // one for each of state.Peers
-	turn        int                 // position in the list of the next address to try in a search
-	searchAfter time.Duration       // the uptime at which that one is due
-	seq         uint64              // see report.Report
-	hurried     bool                // see report.Report
+	seq     uint64 // see report.Report
+	hurried bool   // see report.Report
 
 	formerAge  time.Duration // the age that the former process has recorded
 	formerKeys []string      // and its keys, until the client has them
@@ -88,7 +84,6 @@ func New(cfg Config) (*Instance, error) {
 		sharedState: &sharedState{Env: proc.New(cfg.Process), joined: make(chan struct{})},
 		cfg:         cfg,
 		names:       status.NewNames(),
-		contacts:    make(map[string]*contact),
 		wake:        make(chan struct{}, 1),
 		replan:      make(chan struct{}, 1),
 	}
@@ -113,6 +108,7 @@ func New(cfg Config) (*Instance, error) {
 	if cfg.Engine.Dir == "" && cfg.Engine.MountID == nil { // a user who sets Dir may rely on it after a power loss
 		in.cfg.Engine.MountID = dir.MountID
 	}
+	in.contacts = &contacts{sharedState: in.sharedState, exchange: in.exchange, byAddress: make(map[string]*contact)}
 	in.view = in.newView()
 	in.address = &ownAddress{sharedState: in.sharedState, engine: &in.cfg.Engine, serveAt: in.serveAt}
 	in.address.setUpResolver()
@@ -182,9 +178,9 @@ func (in *Instance) Close() error {
 	in.Mu.Lock()
 	in.StopLocked(errs.ErrClosed)
 	in.Mu.Unlock()
-	in.closeTransport() // first, since the replica may be blocked on its disk
+	in.contacts.closeTransport() // first, since the replica may be blocked on its disk
 	return in.Finish(func() error {
-		in.closeTransport() // the instance may have found its address meanwhile
+		in.contacts.closeTransport() // the instance may have found its address meanwhile
 		isResuming := in.recorder.close()
 		if isResuming { // a program that fails at its start may defer Close
 			in.dir.Release()
@@ -192,10 +188,4 @@ func (in *Instance) Close() error {
 		}
 		return in.dir.Close()
 	})
-}
-
-func (in *Instance) closeTransport() {
-	if t := in.transport.Load(); t != nil {
-		_ = t.Close() // it never fails
-	}
 }

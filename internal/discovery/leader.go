@@ -162,7 +162,7 @@ func (l *leadership) take(ctx context.Context, s plan.Step) error {
 	case plan.StepInvite:
 		return l.invite(ctx, s.Address)
 	case plan.StepPromote:
-		_, err := in.call(ctx, s.Address, exchange.Message{Promote: s.ID})
+		_, err := in.contacts.call(ctx, s.Address, exchange.Message{Promote: s.ID})
 		l.promotedAt[s.ID] = cmp.Or(l.promotedAt[s.ID], in.Uptime())
 		return err
 	case plan.StepRetire:
@@ -171,7 +171,7 @@ func (l *leadership) take(ctx context.Context, s plan.Step) error {
 			in.retire(l.hosted.Cluster, s.ID)
 			return nil
 		}
-		_, err := in.call(ctx, s.Address, exchange.Message{Retire: s.ID})
+		_, err := in.contacts.call(ctx, s.Address, exchange.Message{Retire: s.ID})
 		return err
 	}
 	in.mu.Lock()
@@ -183,7 +183,7 @@ func (l *leadership) take(ctx context.Context, s plan.Step) error {
 // invite adds a member for the instance at address, and asks that instance to host it. If it does not, the next plan
 // removes the member.
 func (l *leadership) invite(ctx context.Context, address string) error {
-	switch response, err := l.in.call(ctx, address, exchange.Message{}); { // its last report may be seconds old
+	switch response, err := l.in.contacts.call(ctx, address, exchange.Message{}); { // its last report may be seconds old
 	case err != nil:
 		return err
 	case !response.Report.Available || !response.Report.Follows(l.hosted.Cluster):
@@ -199,7 +199,7 @@ func (l *leadership) invite(ctx context.Context, address string) error {
 	if _, err := l.announceMembers(ctx); err != nil {
 		return err
 	}
-	_, err = l.in.call(ctx, address, exchange.Message{Invitation: inv})
+	_, err = l.in.contacts.call(ctx, address, exchange.Message{Invitation: inv})
 	return err
 }
 

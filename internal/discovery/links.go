@@ -67,12 +67,12 @@ func (d *linkDialer) isSilentLocked(address string) bool {
 	if address == d.in.state.Address() {
 		return d.in.hosted == nil
 	}
-	c := d.in.contacts[address]
+	c := d.in.contacts.byAddress[address]
 	if c == nil {
 		return false
 	}
 	awaitsReport := c.busy && d.in.reportFromLocked(address) == nil
-	return c.Err != nil || awaitsReport
+	return d.in.state.PeerOrZero(address).Err != nil || awaitsReport
 }
 
 // refreshLocked asks the members for the present voters at a redial. The leader tells only members of a change, and an
@@ -80,7 +80,7 @@ func (d *linkDialer) isSilentLocked(address string) bool {
 func (d *linkDialer) refreshLocked() {
 	if in := d.in; d.dials > 1 && in.hosted == nil {
 		for _, m := range in.state.Cluster().Members {
-			in.startExchangeLocked(m.Address)
+			in.contacts.startExchangeLocked(m.Address)
 		}
 	}
 }
@@ -134,7 +134,7 @@ func (in *Instance) openLink(ctx, lifetime context.Context, address string, requ
 		}
 		return clientEnd, nil
 	}
-	s, err := in.dial(ctx, address)
+	s, err := in.contacts.dial(ctx, address)
 	if err != nil {
 		return nil, err
 	}

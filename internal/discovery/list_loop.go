@@ -128,7 +128,7 @@ func (in *Instance) sharedAnswersLocked() (direct, relayed []*report.SharedAnswe
 			direct = append(direct, own)
 		}
 	}
-	for _, address := range list.Without(slices.Sorted(maps.Keys(in.contacts)), []string{in.state.Address()}) {
+	for _, address := range list.Without(slices.Sorted(maps.Keys(in.state.Peers)), []string{in.state.Address()}) {
 		r := in.reportFromLocked(address)
 		if r == nil || r.Answer == nil {
 			continue
@@ -154,15 +154,15 @@ func (in *Instance) askForLaterAnswer() {
 	if !isDue {
 		return
 	}
-	if in.transport.Load() == nil {
+	if in.contacts.transport.Load() == nil {
 		in.serveAt(nil)
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.startExchangeLocked(in.searchLocked())
+	in.contacts.startExchangeLocked(in.contacts.searchLocked())
 	if in.state.FindReport(in.now(), func(r *report.Report) bool { return r.Quiet >= in.times.Settle }) != nil {
 		for _, address := range in.state.List.Addresses[:min(maxAsked, len(in.state.List.Addresses))] { // the founder is among the first
-			in.startExchangeLocked(address)
+			in.contacts.startExchangeLocked(address)
 		}
 	}
 }

@@ -42,7 +42,7 @@ func (s *RefuserSearch) Find(ctx context.Context) (name string, err error) {
 	for _, address := range slices.Sorted(maps.Keys(refusals)) {
 		if name, isHeard := heard[address]; isHeard {
 			s.in.mu.Lock()
-			s.in.startExchangeLocked(address) // its failure makes the status warn too
+			s.in.contacts.startExchangeLocked(address) // its failure makes the status warn too
 			s.in.mu.Unlock()
 			return name, refusals[address]
 		}
@@ -103,13 +103,13 @@ func (s *RefuserSearch) dialAll(ctx context.Context, addresses []string) map[str
 
 // refusalAt returns the error of a dial if a running process has refused the credentials, and otherwise nil.
 func (s *RefuserSearch) refusalAt(ctx context.Context, address string) error {
-	stream, err := s.in.dial(ctx, address)
+	stream, err := s.in.contacts.dial(ctx, address)
 	switch {
 	case err == nil:
 		stream.Close()
 	case peer.IsAuthError(err):
 		return err
-	case peer.MayLackTLS(err) && !s.in.transport.Load().IsSilent(ctx, address, err):
+	case peer.MayLackTLS(err) && !s.in.contacts.transport.Load().IsSilent(ctx, address, err):
 		return err
 	}
 	return nil
@@ -141,7 +141,7 @@ func (s *RefuserSearch) askWitnesses(ctx context.Context, witnesses []string) ma
 	var wg sync.WaitGroup
 	for _, witness := range witnesses {
 		wg.Go(func() {
-			rows := s.in.rowsAt(ctx, witness)
+			rows := s.in.contacts.rowsAt(ctx, witness)
 			mu.Lock()
 			defer mu.Unlock()
 			for _, row := range rows {

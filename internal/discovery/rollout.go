@@ -163,7 +163,7 @@ func (in *Instance) rolloutLoop() {
 		isActive = in.rollout.isActive()
 		if isActive && !in.hasLeaderLocked() && in.state.ListProblem() == "" {
 			for _, address := range in.rollout.nextTargets(in.state.Address(), in.Uptime()) {
-				in.startExchangeLocked(address)
+				in.contacts.startExchangeLocked(address)
 			}
 		}
 		in.checkRolloutLocked()
@@ -189,7 +189,7 @@ func (in *Instance) noteDialError(ctx context.Context, address string, err error
 	in.mu.Lock()
 	isNeeded := in.rollout.needsOutcome(address)
 	in.mu.Unlock()
-	t := in.transport.Load()
+	t := in.contacts.transport.Load()
 	if !isNeeded || t == nil {
 		return
 	}

@@ -239,7 +239,7 @@ func TestRulesOfDepartures(t *testing.T) {
 		a := f.open(1)
 		a.follow(leaderReport(clusterOf(1, 1, 2), 2))
 		a.settle(1)
-		_, err := a.call(t.Context(), addr(2), exchange.Message{})
+		_, err := a.contacts.call(t.Context(), addr(2), exchange.Message{})
 		require.ErrorContains(t, err, "refused")
 		a.requireWaitsFor(2)
 	})

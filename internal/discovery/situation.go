@@ -103,10 +103,10 @@ func (l *leadership) addCandidatesLocked(s *plan.Situation) {
 		if isMember {
 			continue
 		}
-		contact := in.contacts[address]
+		p := in.state.Peers[address]
 		r := in.reportFromLocked(address)
 		if r == nil {
-			if contact == nil || contact.Err == nil {
+			if p == nil || p.Err == nil {
 				s.Unasked = true
 			}
 			continue
@@ -120,9 +120,9 @@ func (l *leadership) addCandidatesLocked(s *plan.Situation) {
 			s.Candidates = append(s.Candidates, l.describeInstanceLocked(address))
 		case needsSameList:
 			listsDiffer = true
-		case stopsRemovedReplica && contact != nil:
+		case stopsRemovedReplica && p != nil:
 			// A new leader may never have heard that the replica ran.
-			stoppingFor := in.Uptime() - max(contact.RunningAt, l.since)
+			stoppingFor := in.Uptime() - max(p.RunningAt, l.since)
 			if stoppingFor < 2*in.silenceLimit() { // a stalled disk can keep it from stopping
 				s.Unasked = true
 			}
@@ -161,9 +161,9 @@ func (l *leadership) describeInstanceLocked(address string) plan.InstanceInfo {
 	in := l.in
 	info := plan.InstanceInfo{Address: address}
 	r := in.reportFromLocked(address)
-	if c := in.contacts[address]; c != nil && c.Report != nil {
-		r = c.Report
-		info.ReportAge = in.Uptime() - c.HeardAt
+	if p := in.state.Peers[address]; p != nil && p.Report != nil {
+		r = p.Report
+		info.ReportAge = in.Uptime() - p.HeardAt
 	}
 	if r != nil {
 		info.Zone = r.Zone
@@ -199,11 +199,11 @@ func (l *leadership) describeLocked(m report.Member, health []locktype.ReplicaHe
 	case m.ID == l.hosted.ID:
 		return info
 	case i < 0: // a non-voter
-		if c := in.contacts[m.Address]; c != nil && c.HeardAt >= l.since { // an earlier report may predate the invitation
-			silence = in.Uptime() - c.HeardAt
+		if p := in.state.Peers[m.Address]; p != nil && p.HeardAt >= l.since { // an earlier report may predate the invitation
+			silence = in.Uptime() - p.HeardAt
 			info.Ended = hasLost
 			if isHosted && r.Replica.Ready { // its instance may answer while its disk is stalled
-				silence = in.Uptime() - max(c.RunningAt, l.since)
+				silence = in.Uptime() - max(p.RunningAt, l.since)
 			}
 		}
 	default:

@@ -19,7 +19,7 @@ func (in *Instance) newView() *status.View {
 		Now:          in.now,
 		OwnReport:    in.reportLocked,
 		ClockWarning: func() string { return in.clocks.warning(in.state.Address()) },
-		Transport:    in.transport.Load,
+		Transport:    in.contacts.transport.Load,
 		Probed:       in.rollout.probed,
 	})
 }

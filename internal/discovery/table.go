@@ -34,21 +34,7 @@ func (in *Instance) leaderRows(ctx context.Context) (rows []exchange.Row) {
 	defer func() { attempt.End(in.Uptime()-start, rows != nil) }()
 	ctx, cancel := in.Clock.WithTimeout(ctx, attempt.TimeLimit)
 	defer cancel()
-	return in.rowsAt(ctx, leader)
-}
-
-// rowsAt asks the instance at address for its knownRows, or returns nil. It needs no timeout, since a stream closes when
-// its other end falls silent.
-func (in *Instance) rowsAt(ctx context.Context, address string) []exchange.Row {
-	s, err := in.dial(ctx, address)
-	if err != nil {
-		return nil
-	}
-	defer s.Close()
-	defer context.AfterFunc(ctx, s.Close)()
-	_ = exchange.Send(s, exchange.Message{Table: true}) // after a failure here or below, there are no rows
-	response, _ := exchange.Receive[exchange.Message](s, exchange.MaxMessageBytes)
-	return response.Rows
+	return in.contacts.rowsAt(ctx, leader)
 }
 
 // knownRows describes the instances without asking any.

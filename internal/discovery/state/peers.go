@@ -36,6 +36,14 @@ func (s *State) PeerAt(address string) *Peer {
 	return s.Peers[address]
 }
 
+// PeerOrZero returns a copy of the peer at address, or the zero value if there is no such peer.
+func (s *State) PeerOrZero(address string) Peer {
+	if p := s.Peers[address]; p != nil {
+		return *p
+	}
+	return Peer{}
+}
+
 // A Message has the fields of an exchange.Message that describe its sender.
 type Message struct {
 	Report           *report.Report
