@@ -111,6 +111,39 @@ func (in *Instance) learnRoleLocked(r *report.Report, listsUs bool) {
 	}
 }
 
+// setMembers takes in c, which this instance has read as the leader. It calls onChange before it changes the members.
+func (in *Instance) setMembers(c *report.Cluster, onChange func(before, after *report.Cluster)) error {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	known := in.state.Cluster()
+	if !c.Is(known) {
+		return state.ErrAbandoned
+	}
+	for i, m := range c.Members { // gossip may not have brought the address of a new member yet
+		if j := slices.IndexFunc(known.Members, func(other report.Member) bool { return other.ID == m.ID }); m.Address == "" && j >= 0 {
+			c.Members[i].Address = known.Members[j].Address
+		}
+	}
+	hasNewAddress := c.Version == known.Version && !slices.Equal(c.Members, known.Members)
+	if c.Version > known.Version || hasNewAddress {
+		onChange(known, c)
+		in.state.SetMembers(in.now(), c)
+		in.applyStateLocked()
+	}
+	return nil
+}
+
+// announceRoles puts r, from the leadership of h, into this instance's reports, and sends one to the members if r is news.
+func (in *Instance) announceRoles(h *hosted, r *report.Roles) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if !r.Equal(h.State.Roles) {
+		h.State.Roles = r
+		h.setNewcomersLocked(r.Newcomers)
+		proc.Signal(in.wake)
+	}
+}
+
 // maybeAdoptLocked follows the cluster in r if that takes precedence over the instance's own.
 func (in *Instance) maybeAdoptLocked(now state.Time, r *report.Report) {
 	switch rules.DecideAdoption(in.state, now, r) {

@@ -12,10 +12,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
-	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/discovery/status"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
 // A leadership carries out the plan for the members while the hosted replica leads the first group. Its times are
@@ -76,7 +74,7 @@ func (l *leadership) round() time.Duration {
 	if !ok {
 		return in.times.Unit
 	}
-	l.announceRoles(s.Roles())
+	in.announceRoles(l.hosted, s.Roles())
 	for _, step := range s.Steps() {
 		err = l.take(ctx, step)
 		attempt.End(in.Uptime()-start, err == nil)
@@ -101,18 +99,6 @@ func (l *leadership) round() time.Duration {
 	return in.times.Unit
 }
 
-// announceRoles puts r into this instance's reports, and sends one to the members if r is news.
-func (l *leadership) announceRoles(r *report.Roles) {
-	in := l.in
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if !r.Equal(l.hosted.State.Roles) {
-		l.hosted.State.Roles = r
-		l.hosted.setNewcomersLocked(r.Newcomers)
-		proc.Signal(in.wake)
-	}
-}
-
 // announceMembers reads the members of all groups, and puts them into this instance's reports.
 func (l *leadership) announceMembers(ctx context.Context) ([]raft.Membership, error) {
 	memberships, err := l.replica.Roster().Memberships(ctx)
@@ -130,23 +116,8 @@ func (l *leadership) announceMembers(ctx context.Context) ([]raft.Membership, er
 		}
 	}
 	slices.SortFunc(c.Members, func(a, b report.Member) int { return cmp.Compare(a.ID, b.ID) })
-	in := l.in
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	known := in.state.Cluster()
-	if !c.Is(known) {
-		return nil, state.ErrAbandoned
-	}
-	for i, m := range c.Members { // gossip may not have brought the address of a new member yet
-		if j := slices.IndexFunc(known.Members, func(other report.Member) bool { return other.ID == m.ID }); m.Address == "" && j >= 0 {
-			c.Members[i].Address = known.Members[j].Address
-		}
-	}
-	hasNewAddress := c.Version == known.Version && !slices.Equal(c.Members, known.Members)
-	if c.Version > known.Version || hasNewAddress {
-		l.logVoterChanges(known, c)
-		in.state.SetMembers(in.now(), c)
-		in.applyStateLocked()
+	if err := l.in.setMembers(c, l.logVoterChanges); err != nil {
+		return nil, err
 	}
 	return memberships, nil
 }
