@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
 // listLoop calls Discover until the instance stops: every two seconds or, while instances wait for it, twice a second.
@@ -103,7 +105,7 @@ func (in *Instance) discover(timeout *raft.Timeout) ([]string, error) {
 		return nil, fmt.Errorf("discovery has failed: %w", err)
 	}
 	in.address.rooted.record(answer)
-	return list.Normalize(answer)
+	return normalize(answer)
 }
 
 // latestAnswer returns the answer that was requested at askedAt or, during a long outage, a later one in its place.
@@ -133,7 +135,7 @@ func (in *Instance) sharedAnswersLocked() (direct, relayed []*report.SharedAnswe
 		if r == nil || r.Answer == nil {
 			continue
 		}
-		switch canonical, err := list.Normalize(r.Answer.Addresses); {
+		switch canonical, err := normalize(r.Answer.Addresses); {
 		case err != nil || !slices.Equal(canonical, r.Answer.Addresses):
 		case r.Answer.From == address:
 			direct = append(direct, r.Answer)
@@ -165,4 +167,20 @@ func (in *Instance) askForLaterAnswer() {
 			in.contacts.startExchangeLocked(address)
 		}
 	}
+}
+
+// normalize validates an answer, and returns its distinct addresses in canonical form, sorted.
+func normalize(answer []string) (addresses []string, err error) {
+	if len(answer) == 0 {
+		return nil, errors.New("the discovery list is empty: it must name every instance, this one included")
+	}
+	for _, address := range answer {
+		hostport.Check(func(format string, args ...any) { err = cmp.Or(err, fmt.Errorf(format, args...)) }, "an address from Discover", address)
+		addresses = append(addresses, hostport.Canonical(address))
+	}
+	if err != nil {
+		return nil, err
+	}
+	slices.Sort(addresses)
+	return slices.Compact(addresses), nil
 }

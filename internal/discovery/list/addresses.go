@@ -1,31 +1,11 @@
 package list
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
-
-	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
-
-// Normalize validates an answer, and returns its distinct addresses in canonical form, sorted.
-func Normalize(answer []string) (addresses []string, err error) {
-	if len(answer) == 0 {
-		return nil, errors.New("the discovery list is empty: it must name every instance, this one included")
-	}
-	for _, address := range answer {
-		hostport.Check(func(format string, args ...any) { err = cmp.Or(err, fmt.Errorf(format, args...)) }, "an address from Discover", address)
-		addresses = append(addresses, hostport.Canonical(address))
-	}
-	if err != nil {
-		return nil, err
-	}
-	slices.Sort(addresses)
-	return slices.Compact(addresses), nil
-}
 
 // Without returns the addresses that are not among the others, which must be sorted.
 func Without(addresses, others []string) []string {

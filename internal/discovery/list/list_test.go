@@ -61,21 +61,6 @@ func TestListDigestIsStable(t *testing.T) {
 	require.Equal(t, "b1228212586f07dee2f0502b", listOf(1, 1, 2).Digest)
 }
 
-func TestNormalize(t *testing.T) {
-	got, err := Normalize(addrs(2, 1, 2))
-	require.NoError(t, err)
-	require.Equal(t, addrs(1, 2), got)
-	_, err = Normalize(nil)
-	require.ErrorContains(t, err, "empty")
-	_, err = Normalize([]string{addr(1), "host:port"})
-	require.ErrorContains(t, err, "host:port")
-}
-
-func TestEmptyEntryOfTheListIsExplained(t *testing.T) {
-	_, err := Normalize([]string{addr(1), ""})
-	require.EqualError(t, err, "an address from Discover is empty: must be host:port")
-}
-
 func TestFailedLookupDropsOnlyALoneLoopbackAddress(t *testing.T) {
 	for _, tt := range []struct {
 		answer  []string

@@ -66,7 +66,7 @@ var mayImport = map[string][]string{
 	"internal/discovery/plan":     {"internal/cluster/members", "internal/discovery/report", "internal/discovery/timing", "internal/pkg/limits"},
 	"internal/discovery/record":   {"internal/discovery/report"},
 	"internal/discovery/dir":      {"internal/discovery/timing", "internal/engine/datadir", "internal/pkg/errs", "internal/discovery/record"},
-	"internal/discovery/list":     {"internal/cluster/health", "internal/discovery/report", "internal/discovery/timing", "internal/pkg/hostport", "internal/pkg/printable"},
+	"internal/discovery/list":     {"internal/cluster/health", "internal/discovery/report", "internal/discovery/timing", "internal/pkg/printable"},
 	"internal/discovery/state":    {"fencing", "internal/discovery/list", "internal/discovery/report", "internal/discovery/timing", "internal/pkg/errs", "internal/pkg/limits", "internal/discovery/record"},
 	"internal/discovery/rules":    {"internal/cluster/health", "internal/discovery/...", "internal/engine/peer", "internal/state/wire", "internal/pkg/printable", "internal/pkg/limits"},
 	"internal/discovery/status":   role("internal/cluster/health", "internal/discovery/...", "internal/engine/peer", "internal/engine/raft", "internal/engine/replica"),
