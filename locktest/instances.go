@@ -93,7 +93,7 @@ func (d *instances) discover(context.Context) (addresses []string, _ error) {
 	return addresses, nil
 }
 
-// shortenTimes scales discovery to the election timeout. docs/design/discovery.md says why that is safe.
+// shortenTimes scales discovery to the election timeout. docs/design/discovery-takeover.md says why that is safe.
 func (d *instances) shortenTimes(o *quorumlock.Options) error {
 	if o.Restore != "" {
 		d.mayHaveLeases.Store(true)

@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
-// This file compares the wall clocks of the instances. See docs/design/discovery.md, "Clocks".
+// This file compares the wall clocks of the instances. See docs/design/discovery-takeover.md, "Clocks".
 
 // A reading is what a wall clock showed at some moment between two values of the lease clock. The zero value is none.
 type reading struct {

@@ -11,7 +11,7 @@ import (
 )
 
 // A restarted process must know the members that the former process knew. Otherwise a cached list that lacks them lets it
-// bootstrap a second cluster. See docs/design/discovery.md, "A restart keeps the known members".
+// bootstrap a second cluster. See docs/design/discovery-restarts.md, "A restart keeps the known members".
 
 // knownMembersLocked returns the members and promises to record, or nil if there are none.
 func (in *Instance) knownMembersLocked() *record.KnownMembers {

@@ -105,7 +105,7 @@ func (n *Node) KnowsEarlierCluster(knownCluster time.Time, record locktype.JobIn
 // session.Manager.ClaimTick, and ErrSkipped for the one caller that has skipped the run.
 //
 // A cluster of instances may have replaced another without knowing its claims. So no run is claimed before its time, and
-// none that was planned before the cluster's start. See docs/design/discovery.md, "What a new cluster takes over".
+// none that was planned before the cluster's start. See docs/design/discovery-takeover.md, "What a new cluster takes over".
 func (n *Node) ClaimRun(ctx context.Context, job string, planned time.Time) (won bool, last locktype.JobInfo, err error) {
 	if err := check.ContextAndName(ctx, job); err != nil {
 		return false, last, err

@@ -12,7 +12,7 @@ import (
 
 // Guarantees records how long the locks of an instance must stay unavailable after their holds have ended, since a
 // newly founded cluster may have no other source for that. Only a lost hold and a hold with MinHold have a record. See
-// docs/design/discovery.md, "What a new cluster takes over".
+// docs/design/discovery-takeover.md, "What a new cluster takes over".
 //
 // Manager.Mu guards the fields. In any other manager the pointer is nil, and the unexported methods do nothing.
 type Guarantees struct {

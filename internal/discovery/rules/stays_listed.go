@@ -9,7 +9,7 @@ import (
 )
 
 // While an address stays listed, every founding needs the acceptance of a process there, which erases the record first. So
-// the record itself proves that its cluster was not replaced. See docs/design/discovery.md, "Where the list keeps the address".
+// the record itself proves that its cluster was not replaced. See docs/design/discovery-restarts.md, "Where the list keeps the address".
 
 // UnknownNamespace says why StaysListed cannot work on this machine.
 const UnknownNamespace = "Options.StaysListed has no effect: the kernel does not identify network namespaces, which Linux does from 5.14 on"

@@ -3,7 +3,7 @@
 // The constants describe the world outside the process, such as DNS caches and disks. [Times] has the durations that
 // follow the election timeout.
 //
-// A duration that is marked "Safety" is part of a rule or a guard in docs/design/discovery.md. Instances of other
+// A duration that is marked "Safety" is part of a rule or a guard in the design of discovery. Instances of other
 // releases rely on it, so it must not change.
 package timing
 

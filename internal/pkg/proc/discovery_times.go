@@ -8,7 +8,7 @@ import (
 )
 
 // DiscoveryTimes has the durations that package locktest shortens. All instances of a deployment must have the same. The
-// zero value has those of production. See docs/design/discovery.md, "Shorter times in locktest".
+// zero value has those of production. See docs/design/discovery-takeover.md, "Shorter times in locktest".
 type DiscoveryTimes struct {
 	// Unit is the least duration from which an instance derives its intervals. Default: a second.
 	Unit time.Duration
