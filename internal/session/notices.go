@@ -58,7 +58,7 @@ func (g *remoteGroup) applyNotices(notices []wire.Notice, afterLocked func()) {
 				m.Load.observeBatch(b, &notices[i])
 			}
 			if e.Kind == lockfsm.Renewed && m.Load.isClient() {
-				m.Load.recordReplicaLoadLocked(protocol.ReplicaLoadOf(&notices[i]))
+				m.Load.recordReplicaLoad(protocol.ReplicaLoadOf(&notices[i]))
 			}
 			g.applyNoticeLocked(&e, (*noticeDetails)(&notices[i]))
 		}

@@ -87,7 +87,7 @@ func (g *Group) ackRenewalLocked(number uint64) bool {
 	}
 	took := now - g.renewals.lastAckedSendTime
 	heldBack := took - g.renewals.roundTrips[0]
-	m.Load.endYieldLocked(took, heldBack)
+	m.Load.recordRenewal(took, heldBack)
 	return true
 }
 
@@ -115,20 +115,6 @@ func (m *Manager) renewLoop() {
 	}
 }
 
-// renewalHeadStartLocked returns by how much a renewal is sent early, because its acknowledgment may be slow. It is at most half
-// of the usual interval. A replica takes no head start, since more entries would keep a congested path between replicas full.
-func (g *Group) renewalHeadStartLocked(ttl time.Duration) time.Duration {
-	m := g.manager
-	longest := sessions.RenewEvery(ttl) / 2
-	switch {
-	case !m.Load.isClient():
-		return 0
-	case m.Load.wasOverloadedWithin(memoryInElectionTimeouts): // the next renewal may take much longer than the last, or need a new link
-		return longest
-	}
-	return min(g.renewals.roundTrip(), longest)
-}
-
 // nextRenewals returns the groups in which a renewal is due, and the time until the next one, which is negative if
 // there is none.
 func (m *Manager) nextRenewals() (wait time.Duration, due []*Group) {
@@ -143,9 +129,10 @@ func (m *Manager) nextRenewals() (wait time.Duration, due []*Group) {
 		if shortest == 0 {
 			continue
 		}
-		left := g.renewals.lastAckedSendTime + m.Load.renewInterval(shortest, g.renewalHeadStartLocked(shortest)) - m.LeaseClock()
-		if sent := g.renewals.sent; len(sent) > 0 && m.Load.IsOverloaded() { // see renewalPatience
-			left = max(left, sent[len(sent)-1].at+shortest/5-m.LeaseClock())
+		left := g.renewals.lastAckedSendTime + m.Load.renewInterval(shortest, g.renewals.roundTrip()) - m.LeaseClock()
+		patience := m.Load.renewalPatience(shortest)
+		if sent := g.renewals.sent; len(sent) > 0 && patience > 0 {
+			left = max(left, sent[len(sent)-1].at+patience-m.LeaseClock())
 		}
 		if m.backend.ReconnectedSince(g.renewals.lastAckedSendTime) {
 			left = 0
@@ -205,7 +192,7 @@ func (g *Group) renew() {
 	proc.Signal(g.manager.renewWake)
 }
 
-// renewalPatience is LoadControl.batchPatience for a renewal. It leaves time for three renewals in each local lease.
+// renewalPatience returns how long a renewal may go unanswered before it is repeated, or 0 if there is no overload.
 func (g *Group) renewalPatience() time.Duration {
 	m := g.manager
 	switch {
@@ -214,7 +201,7 @@ func (g *Group) renewalPatience() time.Duration {
 	case !m.backend.InContact(g.Index): // the election needs the processor, and its end causes a retransmission
 		return m.Load.batchPatience()
 	}
-	return g.Lease().ShortestTTL / 5
+	return m.Load.renewalPatience(g.Lease().ShortestTTL)
 }
 
 // nextRenewal returns the ID of this incarnation (run of the process) and the number for a renewal that is about to be

@@ -65,7 +65,7 @@ func (m *SlotManager) batchesSufficeLocked() bool {
 // untilRenewalLocked returns the time until the next renewal is due, and the interval between two.
 func (m *SlotManager) untilRenewalLocked(now time.Duration) (left, interval time.Duration) {
 	ttl := m.group.shortestTTLLocked()
-	interval = max(m.Load.renewInterval(ttl, 0 /* headStart */), sessions.RenewEvery(ttl)/2) // more renewals would add to the starvation
+	interval = max(m.Load.renewInterval(ttl, 0 /* roundTrip */), sessions.RenewEvery(ttl)/2) // more renewals would add to the starvation
 	switch {
 	case m.renewalPendingLocked():
 		// A starved process reads many acknowledgments at once, and the newest must leave time until its next read.

@@ -5,16 +5,12 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/session/admission"
 )
 
-const (
-	// cpuWaitsPerRenewal is how many times a process typically waits for a CPU between sending a renewal and seeing it
-	// applied.
-	cpuWaitsPerRenewal = 4
-	// A scheduling delay of at least 1/starvationDivisor of the local lease (the time for which a process may use its
-	// locks without a renewal) may have contributed to a session's loss.
-	starvationDivisor = 20
-)
+// A scheduling delay of at least 1/starvationDivisor of the local lease (the time for which a process may use its
+// locks without a renewal) may have contributed to a session's loss.
+const starvationDivisor = 20
 
 // explainCPUStarvation returns the error for an expired local lease of the given length. That is err, with a note about
 // CPU starvation if there was any. err usually says that the quorum is unreachable. But a badly starved process
@@ -25,7 +21,7 @@ func (m *Manager) explainCPUStarvation(err error, lease time.Duration) error {
 	delay := m.Scheduling.SustainedDelay() // the median delay, if it has been high for a while
 	switch {
 	case worst < max(lease/starvationDivisor, proc.StarvationThreshold):
-	case cpuWaitsPerRenewal*worst >= lease/2: // enough to explain the loss
+	case admission.CPUWaitsPerRenewal*worst >= lease/2: // enough to explain the loss
 		return starvedError{worst, err}
 	default:
 		delay = worst

@@ -6,6 +6,8 @@
 // seconds, which make every call more expensive and delay session renewals. Congested lanes therefore take turns, so
 // that only one of them sends at a time. Waiting calls cost the cluster nothing, and later share a batch. See
 // docs/design/clients.md.
+//
+// A [Gate] has those turns. A [Policy] decides from the renewals whether the client sends new work at all.
 package admission
 
 import (
