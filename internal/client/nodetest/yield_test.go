@@ -141,3 +141,45 @@ func TestOnlyOneOfManyClientsRests(t *testing.T) {
 	require.Greater(t, ofMany, 3*time.Second)
 	require.Less(t, ofMany, 20*time.Second)
 }
+
+// A client in another region must not take its distance for an overload once its process gets busy.
+func TestLongPathDelaysNoAcquireOfAStarvedClient(t *testing.T) {
+	const trip = 400 * time.Millisecond
+	inIdleCluster(t, 0, func(t *testing.T, c *idleCluster) {
+		var delay atomic.Int64
+		var o quorumlock.Options
+		probe.InstallSchedulingDelay(&o, func() time.Duration { return time.Duration(delay.Load()) })
+		client, way := c.connect(1, o, nil)
+		way.SetFaults(simtest.Slow(trip))
+		way.Cut() // a new link measures the path anew
+		simtest.Elapse(10 * time.Second)
+		simtest.Acquired(t, client, "first")
+		delay.Store(int64(20 * time.Millisecond))
+		simtest.Elapse(3 * time.Second) // it measures its scheduling delay
+
+		earlier := simtest.InBackground(func() (*quorumlock.Hold, error) { return client.Acquire(simtest.Soon(t), "earlier") })
+		simtest.Elapse(trip * 3 / 4)
+		began := time.Now()
+		simtest.Acquired(t, client, "later")
+		require.Equal(t, trip, time.Since(began))
+		require.NoError(t, (<-earlier).Err)
+	})
+}
+
+func TestAcquireFailsAtOnceIfARestOutlastsItsDeadline(t *testing.T) {
+	inIdleCluster(t, 0, func(t *testing.T, c *idleCluster) {
+		for range protocol.CrowdSize - 1 {
+			c.connect(1, quorumlock.Options{}, nil)
+		}
+		var o quorumlock.Options
+		probe.InstallSchedulingDelay(&o, func() time.Duration { return 400 * time.Millisecond })
+		client, _ := c.connect(1, o, nil)
+		simtest.Elapse(3 * time.Second) // it measures its scheduling delay
+		_, err := client.Acquire(t.Context(), "first")
+		require.NoError(t, err)
+
+		began := time.Now()
+		require.ErrorIs(t, lockWithin(client, "second", 100*time.Millisecond), quorumlock.ErrBusy)
+		require.Zero(t, time.Since(began))
+	})
+}
