@@ -170,9 +170,9 @@ func (in *Instance) yieldLocked(now state.Time, r *report.Report) {
 	case rules.AbandonUnlisted:
 		warn("the list names another cluster in place of this instance's: giving up its locks")
 		in.state.Abandon(now)
-	case rules.StopFounding:
+	case rules.GiveUpFounding:
 		warn("another cluster is running: giving up the new one")
-		in.state.StopFounding()
+		in.state.GiveUpFounding()
 	}
 	in.applyStateLocked()
 }

@@ -73,12 +73,14 @@ func (in *Instance) found(ctx context.Context, c *report.Cluster, others []*repo
 	if result == rules.ProposalOutdated || in.Ctx.Err() != nil {
 		return
 	}
-	in.state.StopFounding() // the proposal ends, whether or not all have accepted
-	in.applyStateLocked()
 	if result != rules.ProposalAgreed {
+		in.state.GiveUpFounding()
+		in.applyStateLocked()
 		in.Log.Info("not all instances have agreed to the new cluster: trying again", "err", err)
 		return
 	}
+	in.state.CompleteFounding()
+	in.applyStateLocked()
 	in.hostLocked(report.FounderID, in.dir.UseEmpty, func(cfg *ReplicaConfig) {
 		cfg.Engine.Members = map[uint64]string{report.FounderID: in.state.Address()}
 		cfg.Restore = in.restorationLocked(carryovers)

@@ -66,7 +66,7 @@ func (in *Instance) recordAnswer(addresses []string, err error, askedAt time.Dur
 	}
 	if rules.IsFounderUnlisted(in.state) {
 		in.Log.Warn("the list no longer names this instance: giving up the new cluster", "address", in.state.Address())
-		in.state.StopFounding()
+		in.state.GiveUpFounding()
 		in.applyStateLocked()
 	}
 	for _, address := range rules.ForgettableAddresses(in.state, now) {

@@ -128,7 +128,7 @@ func (in *instance) follow(c *report.Cluster) {
 // found makes the instance the founder of c, in its grace period.
 func (in *instance) found(c *report.Cluster) {
 	in.Propose(in.now, c)
-	in.StopFounding()
+	in.CompleteFounding()
 	in.StartReplica(report.FounderID)
 }
 

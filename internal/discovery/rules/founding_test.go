@@ -236,7 +236,7 @@ func TestRefusal(t *testing.T) {
 			in.UpdateReplica(in.now, in.Replica(), report.RaftState{Voters: old.Voters()})
 		}, hasChanged},
 		{"report_is_compared/address", func(in *instance) { in.SetAddress(in.now, addr(3)) }, hasChanged},
-		{"report_is_compared/founder gives up", (*instance).StopFounding, hasChanged},
+		{"report_is_compared/founder gives up", (*instance).GiveUpFounding, hasChanged},
 		{"promise_refuses", func(in *instance) { in.promise(3, "restarted") }, hasChanged},
 	})
 }
@@ -253,7 +253,7 @@ func TestDecideProposal(t *testing.T) {
 		{"nothing has changed", nil, ProposalAgreed},
 		{"it is shutting down", func(in *instance) { in.Leaving = true }, ProposalFailed},
 		{"founder_still_follows/it has adopted a cluster", func(in *instance) { in.follow(clusterOf(2, 1, 2)) }, ProposalOutdated},
-		{"founder_still_follows/it has given up", (*instance).StopFounding, ProposalOutdated},
+		{"founder_still_follows/it has given up", (*instance).GiveUpFounding, ProposalOutdated},
 		{"founder_still_follows/it has proposed again", func(in *instance) { in.Propose(in.now, proposedBy(2, 1)) }, ProposalOutdated},
 	})
 }

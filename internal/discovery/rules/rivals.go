@@ -14,7 +14,7 @@ const (
 	KeepCluster     Yield = iota
 	AbandonReplaced       // another cluster has replaced it
 	AbandonUnlisted       // the list names another running cluster in its place
-	StopFounding          // it has not run yet, and must not run beside a rival
+	GiveUpFounding        // it has not run yet, and must not run beside a rival
 )
 
 // DecideYield tells whether r, the latest report of another instance, shows that this instance's cluster must not run.
@@ -29,7 +29,7 @@ func DecideYield(s *state.State, now state.Time, r *report.Report) Yield {
 		hostsLaterCluster := r.HasQuorum() && r.Cluster.NewerThan(own) // its grace period may end at about the same time
 		isRival := (ShowsRival(s, r) || hostsLaterCluster) && mayBelong(s, now, r)
 		if followerSeesRival || isRival {
-			return StopFounding
+			return GiveUpFounding
 		}
 	case s.IsEstablished():
 		ownMayBeListed := MostMembers(own, func(address string) bool { return mayBeListed(s, address) })

@@ -28,18 +28,18 @@ func TestFounderYields(t *testing.T) {
 		return r
 	}
 	check(t, founderBesideARival, yieldOf, []row[Yield]{
-		{"in its grace period", nil, StopFounding},
-		{"while it is proposing", func(in *instance) { in.Propose(in.now, proposedBy(3, 1)) }, StopFounding},
-		{"only once", (*instance).StopFounding, KeepCluster},
+		{"in its grace period", nil, GiveUpFounding},
+		{"while it is proposing", func(in *instance) { in.Propose(in.now, proposedBy(3, 1)) }, GiveUpFounding},
+		{"only once", (*instance).GiveUpFounding, KeepCluster},
 		{"not once its cluster runs", func(in *instance) { in.seeRunning(in.Cluster()) }, KeepCluster},
 		{"not to another deployment", func(in *instance) { in.message(3).ListsYou = false }, KeepCluster},
-		{"to a later founder", func(in *instance) { in.leads(3, proposedBy(3, 3)).Replica.Ready = false }, StopFounding},
+		{"to a later founder", func(in *instance) { in.leads(3, proposedBy(3, 3)).Replica.Ready = false }, GiveUpFounding},
 		{"not to an earlier founder", func(in *instance) { in.leads(3, proposedBy(1, 3)).Replica.Ready = false }, KeepCluster},
 		{"not to a mere proposal", func(in *instance) { follower(in, proposedBy(3, 4), 0) }, KeepCluster},
-		{"to an instance that hears a quorum", func(in *instance) { follower(in, clusterOf(1, 1, 4), times.Settle-1) }, StopFounding},
+		{"to an instance that hears a quorum", func(in *instance) { follower(in, clusterOf(1, 1, 4), times.Settle-1) }, GiveUpFounding},
 		{"not to an instance that hears none", func(in *instance) { follower(in, clusterOf(1, 1, 4), times.Settle) }, KeepCluster},
 		{"not to its own follower", func(in *instance) { follower(in, clusterOf(2, 1, 1), 0) }, KeepCluster},
-		{"to the rival of its follower", func(in *instance) { follower(in, in.Cluster(), 0).Rival = addr(4) }, StopFounding},
+		{"to the rival of its follower", func(in *instance) { follower(in, in.Cluster(), 0).Rival = addr(4) }, GiveUpFounding},
 		{"not to the rival of a stranger", func(in *instance) { follower(in, nil, 0).Rival = addr(4) }, KeepCluster},
 	})
 }

@@ -73,9 +73,18 @@ func (s *State) notePredecessor() {
 	}
 }
 
-// StopFounding goes from Proposing to Starting. In any phase, it stops the hosted replica. So the next report shows that
-// the first voter is gone, unless all instances have accepted and the caller goes on to StartReplica.
-func (s *State) StopFounding() {
+// CompleteFounding goes from Proposing to Starting, since all instances have accepted. rules.DecideProposal guards it.
+// The caller goes on to StartReplica.
+func (s *State) CompleteFounding() {
+	if s.phase == Proposing {
+		s.phase = Starting
+		s.revision++
+	}
+}
+
+// GiveUpFounding goes from Proposing to Starting, in a cluster that will never run. In any phase, it stops the hosted
+// replica. So the next report shows that the first voter is gone.
+func (s *State) GiveUpFounding() {
 	if s.phase == Proposing {
 		s.phase = Starting
 	}
@@ -175,7 +184,7 @@ func (s *State) SetAddress(now Time, address string) {
 // leaveAddress gives up all that is tied to the present address. The instance keeps what it knows of other members.
 func (s *State) leaveAddress(now Time) {
 	s.GiveUpResuming()
-	s.StopFounding()
+	s.GiveUpFounding()
 	s.listed = listedTimes{}
 	s.absentAt = now.Uptime
 	s.Listing = nil

@@ -35,7 +35,7 @@ func inPhase(p Phase) *State {
 		func() { s.BeginResuming(&record.Replica{ID: 1, Cluster: own}) },
 		func() { s.Propose(now, own) },
 		func() {
-			s.StopFounding()
+			s.CompleteFounding()
 			s.StartReplica(report.FounderID)
 		},
 		func() { s.Learn(now, leaderReport(own, 2)) },
@@ -61,7 +61,8 @@ func TestTransitions(t *testing.T) {
 		{"gets a proof", func(s *State) { s.Resume(now) }, moves{Resuming: Established}},
 		{"gives up resuming", (*State).GiveUpResuming, moves{Resuming: Searching}},
 		{"proposes", func(s *State) { s.Propose(now, other) }, always(Proposing)},
-		{"stops founding", (*State).StopFounding, moves{Proposing: Starting}},
+		{"completes a founding", (*State).CompleteFounding, moves{Proposing: Starting}},
+		{"gives up a founding", (*State).GiveUpFounding, moves{Proposing: Starting}},
 		{"accepts", func(s *State) { s.Accept(now, other) }, always(Starting)},
 		{"adopts", func(s *State) { s.Adopt(now, other) }, always(Starting)},
 		{"sees its cluster run", func(s *State) { s.Learn(now, leaderReport(own, 2)) }, moves{Starting: Established}},
@@ -103,7 +104,7 @@ func TestClusterIsReportedAsReplaced(t *testing.T) {
 		{"by an instance that has accepted", Established, func(s *State) { s.Accept(now, other) }, own.ID},
 		{"by the founder", Established, func(s *State) {
 			s.Propose(now, other)
-			s.StopFounding()
+			s.CompleteFounding()
 		}, own.ID},
 		{"after a failed proposal", Established, func(s *State) {
 			s.Accept(now, failed)
@@ -193,7 +194,7 @@ func TestMoveLeavesNothingAtTheOldAddress(t *testing.T) {
 func TestFounderReportsItsVoterWhileItProposes(t *testing.T) {
 	s := inPhase(Proposing)
 	require.Equal(t, &report.ReplicaState{ID: report.FounderID}, s.ReplicaState(now))
-	s.StopFounding()
+	s.GiveUpFounding()
 	require.Nil(t, s.ReplicaState(now))
 }
 
