@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/discovery/plan"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
@@ -183,11 +184,11 @@ func (in *Instance) noteRecentHostLocked(now state.Time, r *report.Report) {
 	listedAt, isRecentHost := rules.RecentHost(s, now, r)
 	switch {
 	case isRecentHost:
-		isNews := s.RecentHosts.Add(r.Address, listedAt)
+		isNews := s.Recent.Add(r.Address, list.OtherCluster, listedAt)
 		if isNews {
 			in.Changed.Notify() // recordLoop passes the sender on to the next process
 		}
 	case r.Follows(s.Cluster()): // rule 2 covers the sender now
-		delete(s.RecentHosts, r.Address)
+		s.Recent.Remove(r.Address, list.OtherCluster)
 	}
 }

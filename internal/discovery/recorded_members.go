@@ -2,6 +2,7 @@ package discovery
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -15,26 +16,22 @@ import (
 
 // knownMembersLocked returns the members and promises to record, or nil if there are none.
 func (in *Instance) knownMembersLocked() *record.KnownMembers {
-	promises := make(list.Promises)
-	for _, source := range []list.Promises{in.state.Promises, in.state.FormerPromises, in.state.RecentHosts} {
-		for address, at := range source {
-			promises.Add(address, at)
-		}
-	}
+	recent := maps.Clone(in.state.Recent)
 	for _, address := range in.membersThatMayResumeLocked() {
-		promises.Add(address, in.Uptime()+in.times.ShortGap) // the list may name this instance for a moment after its end
+		recent.Add(address, list.Recorded, in.Uptime()+in.times.ShortGap) // the list may name this instance for a moment after its end
 	}
-	promises.DropExpired(in.state.List)
-	if len(in.state.Sightings) == 0 && len(promises) == 0 {
+	recent.DropExpired(in.state.List)
+	if len(in.state.Sightings) == 0 && len(recent) == 0 {
 		return nil
 	}
 	known := &record.KnownMembers{FromListing: true, Promises: make(map[string]time.Duration)}
-	for address, at := range promises {
+	for address, at := range recent.ListedAt() {
 		known.Promises[address] = in.Uptime() - at
 	}
+	promised := in.state.Recent.From(list.Promised).ListedAt()
 	for _, m := range in.state.Sightings.Members() {
 		listedAt := m.Since
-		if promisedAt, ok := in.state.Promises[m.Address]; ok {
+		if promisedAt, ok := promised[m.Address]; ok {
 			listedAt = max(listedAt, promisedAt)
 		}
 		c := *m.Cluster
@@ -89,7 +86,7 @@ func (in *Instance) loadKnownMembers(address string) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for promisedTo, age := range known.Promises {
-		in.state.FormerPromises.Add(promisedTo, min(listedAt(age), in.Uptime()))
+		in.state.Recent.Add(promisedTo, list.Recorded, min(listedAt(age), in.Uptime()))
 	}
 	for _, m := range known.Members {
 		in.state.Sightings.AddRecorded(list.Member{Cluster: &m.Cluster, ID: m.ID, Address: m.Address, Since: listedAt(m.Age), MayFound: m.MayFound})

@@ -1,39 +1,81 @@
 package list
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"time"
-
-	"github.com/quorumlock/quorumlock/internal/cluster/health"
 )
 
-// Promises has, by address, the uptime at which an instance has learned of a resuming process there. The address may have
-// left the list during the gap, and an answer from that time would pass for proof that its replica has ended.
-type Promises map[string]time.Duration
+// An Origin says how an instance has learned of a recent process.
+type Origin int
 
-// Add notes a promise, unless a later promise was made to the same address.
-func (all Promises) Add(address string, at time.Duration) (wasAdded bool) {
-	if latest, ok := all[address]; ok && at <= latest {
+const (
+	// Promised means that this process has made a promise to a resuming process. Only such an entry also forbids a
+	// resumption after a short gap.
+	Promised Origin = iota + 1
+	// Recorded means that the entry is from the record of the former process, whatever its origin was there.
+	Recorded
+	// OtherCluster means that the process hosts a replica of a cluster that the instance does not follow. The entry ends
+	// early once Sightings covers the process.
+	OtherCluster
+)
+
+// A recentKey keeps the origins of one address apart, since each origin has its own effects.
+type recentKey struct {
+	address string
+	origin  Origin
+}
+
+// RecentProcesses has the processes that were listed so lately that a cached answer may lack them. Such an answer would
+// pass for proof that their replicas have ended, so it allows no founding. Each entry has an uptime at which the list had
+// named the process.
+type RecentProcesses map[recentKey]time.Duration
+
+// Add notes a process, unless a later process at the address is known from the same origin.
+func (all RecentProcesses) Add(address string, origin Origin, listedAt time.Duration) (wasAdded bool) {
+	key := recentKey{address, origin}
+	if latest, ok := all[key]; ok && listedAt <= latest {
 		return false
 	}
-	all[address] = at
+	all[key] = listedAt
 	return true
 }
 
-// DropExpired drops the promises that neither l nor a later answer can break.
-func (all Promises) DropExpired(l *List) {
-	maps.DeleteFunc(all, func(_ string, at time.Duration) bool { return l.IsFromAfter(at) })
+// Remove drops the entry of one origin.
+func (all RecentProcesses) Remove(address string, origin Origin) {
+	delete(all, recentKey{address, origin})
 }
 
-// Obstacle names a promise that forbids a founding by l, or returns "".
-func (all Promises) Obstacle(l *List, nameOf func(address string) string) string {
-	for _, address := range slices.Sorted(maps.Keys(all)) {
-		if !l.Has(address) && !l.IsFromAfter(all[address]) {
-			return health.Advise(nameOf(address)+" is not listed, but may have restarted since DNS cached the discovery list",
-				fmt.Sprintf("Wait up to %v for the cached list to expire", l.AnswerAge()))
+// DropExpired drops the processes that neither l nor a later answer can hide.
+func (all RecentProcesses) DropExpired(l *List) {
+	maps.DeleteFunc(all, func(_ recentKey, listedAt time.Duration) bool { return l.IsFromAfter(listedAt) })
+}
+
+// From returns a copy that has only the entries of one origin.
+func (all RecentProcesses) From(origin Origin) RecentProcesses {
+	entries := maps.Clone(all)
+	maps.DeleteFunc(entries, func(key recentKey, _ time.Duration) bool { return key.origin != origin })
+	return entries
+}
+
+// ListedAt returns the latest time of each address.
+func (all RecentProcesses) ListedAt() map[string]time.Duration {
+	times := make(map[string]time.Duration)
+	for key, listedAt := range all {
+		if latest, ok := times[key.address]; !ok || listedAt > latest {
+			times[key.address] = listedAt
 		}
 	}
-	return ""
+	return times
+}
+
+// HiddenBy returns the addresses that l lacks although their processes may be running, sorted.
+func (all RecentProcesses) HiddenBy(l *List) (addresses []string) {
+	for key, listedAt := range all {
+		if !l.Has(key.address) && !l.IsFromAfter(listedAt) {
+			addresses = append(addresses, key.address)
+		}
+	}
+	slices.Sort(addresses)
+	return slices.Compact(addresses)
 }

@@ -74,7 +74,17 @@ func Obstacle(s *state.State, now state.Time) string {
 	case !l.Settled(settle):
 		return health.Advise("the discovery list is new or has just changed", fmt.Sprintf("Wait: the list must stay the same for %v", settle))
 	}
-	return cmp.Or(omission(s, now, s.Sightings), s.FormerPromises.Obstacle(l, s.NameOf), s.RecentHosts.Obstacle(l, s.NameOf))
+	return cmp.Or(omission(s, now, s.Sightings), hiddenProcess(s, s.Recent))
+}
+
+// hiddenProcess names a recent process that the list lacks, or returns "".
+func hiddenProcess(s *state.State, recent list.RecentProcesses) string {
+	hidden := recent.HiddenBy(s.List)
+	if len(hidden) == 0 {
+		return ""
+	}
+	return health.Advise(s.NameOf(hidden[0])+" is not listed, but may have restarted since DNS cached the discovery list",
+		fmt.Sprintf("Wait up to %v for the cached list to expire", s.List.AnswerAge()))
 }
 
 // omission names an instance that the list lacks although it may be running, or returns "".
@@ -88,7 +98,7 @@ func omission(s *state.State, now state.Time, members list.Sightings) string {
 		return health.Advise(s.NameOf(address)+" is running with other credentials, and has left the discovery list",
 			"If that process belongs to this deployment, correct the secret and the list. Otherwise restart this instance")
 	}
-	return cmp.Or(s.Promises.Obstacle(s.List, s.NameOf), members.Obstacle(s.List, s.NameOf)) // rule 2
+	return cmp.Or(hiddenProcess(s, s.Recent.From(list.Promised)), members.Obstacle(s.List, s.NameOf)) // rule 2
 }
 
 // unlistedWithOtherCredentials returns the lowest address that has left the list, and whose process refuses this

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
@@ -107,8 +108,8 @@ func TestObstacle(t *testing.T) {
 			in.answerFor(timing.MaxAnswerAge, 1)
 			in.promise(3, "second")
 		}, mayHaveRestarted},
-		{"the former process has promised", func(in *instance) { in.FormerPromises.Add(addr(3), 0) }, mayHaveRestarted},
-		{"a rival has fallen silent", func(in *instance) { in.RecentHosts.Add(addr(3), 0) }, mayHaveRestarted},
+		{"the former process has promised", func(in *instance) { in.Recent.Add(addr(3), list.Recorded, 0) }, mayHaveRestarted},
+		{"a rival has fallen silent", func(in *instance) { in.Recent.Add(addr(3), list.OtherCluster, 0) }, mayHaveRestarted},
 	})
 }
 

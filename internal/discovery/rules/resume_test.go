@@ -95,6 +95,9 @@ func TestProofByAShortGap(t *testing.T) {
 		{"members_are_gone/for this instance", hiddenMember(false /* join */, false /* mayFound */), noProof},
 		{"members_are_gone/with Join", hiddenMember(true /* join */, true /* mayFound */), noProof},
 		{"the hidden member has Join too", hiddenMember(true /* join */, false /* mayFound */), ""},
+		{"members_are_gone/it has made a promise", func(in *instance) { in.promise(4, "restarted") }, noProof},
+		{"the former process has made that promise", func(in *instance) { in.Recent.Add(addr(4), list.Recorded, 0) }, ""},
+		{"a hidden process hosts another cluster", func(in *instance) { in.Recent.Add(addr(4), list.OtherCluster, 0) }, ""},
 		{"a new list may be a sample", func(in *instance) { in.Resumption().List = "another" }, noProof},
 		{"a new list has settled", func(in *instance) {
 			in.Resumption().List = "another"

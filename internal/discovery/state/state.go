@@ -60,11 +60,8 @@ type State struct {
 	Sightings list.Sightings   // the known members
 	Observed  Observed
 
-	// The processes that were listed so lately that a cached answer may lack them. Such an answer allows no founding.
-	// The caller adds to the last two maps, and adds the recorded members to Sightings. That only adds obstacles.
-	Promises       list.Promises // to resuming processes; only these also forbid a resumption after a short gap
-	FormerPromises list.Promises // from the record of the former process
-	RecentHosts    list.Promises // see rules.RecentHost; an entry ends early once Sightings covers its process
+	// The caller may add to Recent, and add the recorded members to Sightings. That only adds obstacles, so it needs no revision.
+	Recent list.RecentProcesses
 
 	// The caller sets these fields. They need no revision, since an instance checks its own obstacles when it accepts.
 	Label      report.Label
@@ -83,14 +80,12 @@ type State struct {
 // New returns the state of a process that has just started. It is Searching, and has no address.
 func New(cfg Config) *State {
 	return &State{
-		Config:         cfg,
-		phase:          Searching,
-		List:           list.New(cfg.Times.AnswerAge),
-		Peers:          make(map[string]*Peer),
-		Sightings:      make(list.Sightings),
-		Promises:       make(list.Promises),
-		FormerPromises: make(list.Promises),
-		RecentHosts:    make(list.Promises),
+		Config:    cfg,
+		phase:     Searching,
+		List:      list.New(cfg.Times.AnswerAge),
+		Peers:     make(map[string]*Peer),
+		Sightings: make(list.Sightings),
+		Recent:    make(list.RecentProcesses),
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -212,9 +213,7 @@ func (s *State) RecordAnswer(now Time, addresses []string, err error, askedAt ti
 		s.listed.update(now, s.List.Has(s.address))
 		s.updateListing(now)
 	}
-	s.Promises.DropExpired(s.List)
-	s.FormerPromises.DropExpired(s.List)
-	s.RecentHosts.DropExpired(s.List)
+	s.Recent.DropExpired(s.List)
 	return hasChanged
 }
 
@@ -230,7 +229,7 @@ func (s *State) MakePromise(now Time, r *report.Report) (isNew bool) {
 		return false
 	}
 	p.PromisedTo = r.Instance
-	s.Promises.Add(r.Address, now.Uptime)
+	s.Recent.Add(r.Address, list.Promised, now.Uptime)
 	s.revision++
 	return true
 }
