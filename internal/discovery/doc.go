@@ -3,7 +3,7 @@
 // the hosted replica. The program's locks go through a client, for which this package supplies the route.
 //
 // An [Instance] runs the loops and does the I/O. For each event it asks a rule, makes the transition that the rule allows,
-// and then calls applyStateLocked. The method accept is a short example. Only the Instance changes the state. Three of
+// and then calls applyStateLocked. The method followProposal is a short example. Only the Instance changes the state. Three of
 // its parts only read the state: contacts has the streams to the other instances, ownAddress finds the address to listen
 // at, and a status.View describes the instance to operators.
 //

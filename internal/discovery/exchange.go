@@ -76,6 +76,7 @@ func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream
 	in.contacts.atLocked(address).calledAt = in.Uptime()
 	p := in.peerAtLocked(address)
 	p.Err = err
+	p.HasOtherCredentials = peer.MismatchOf(err) != 0
 	p.FailedAt = in.Uptime()
 	if isNew {
 		p.TriedAt = startedAt
@@ -151,7 +152,7 @@ func (in *Instance) reportFromLocked(address string) *report.Report {
 func (in *Instance) reportLocked() *report.Report {
 	now := in.now()
 	in.seq++
-	r := rules.OwnReport(in.state, now)
+	r := rules.OwnReport(in.state, now, in.view.Explain.Founding)
 	r.Seq = in.seq
 	r.AgreedTime = in.clocks.agreedTime()
 

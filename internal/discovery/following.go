@@ -39,7 +39,7 @@ func (in *Instance) applyStateLocked() {
 		if s.Cluster() != nil {
 			in.lifetime.ctx, in.lifetime.cancel = context.WithCancel(in.Ctx)
 		}
-		in.view.NoteFounding(rules.Founding{})
+		in.view.ClearWaiting()
 	}
 	if h := in.hosted; h != nil && h.StopCause() != nil {
 		h.stop(h.StopCause())

@@ -20,9 +20,9 @@ import (
 // maybeFoundLocked starts to found a cluster if that falls to this instance and nothing forbids it.
 func (in *Instance) maybeFoundLocked() {
 	now := in.now()
-	decision := rules.DecideFounding(in.state, now)
-	in.view.NoteFounding(decision)
-	if !decision.Propose {
+	verdict, others := rules.DecideFounding(in.state, now)
+	in.view.NoteFounding(verdict)
+	if !verdict.Permits() {
 		return
 	}
 	comparison := in.compareClocksLocked(in.state.List.Addresses, 1 /* quorum */)
@@ -34,12 +34,12 @@ func (in *Instance) maybeFoundLocked() {
 	}
 	founder := report.Member{ID: report.FounderID, Address: in.state.Address(), Voting: true}
 	c := &report.Cluster{ID: rand.Text(), Start: start.UnixMilli(), Members: []report.Member{founder}}
-	in.Log.Info("bootstrapping a new cluster", "instances", 1+len(decision.Others))
+	in.Log.Info("bootstrapping a new cluster", "instances", 1+len(others))
 	in.view.LogLoss(now, status.LostQuorum)
 	in.state.Propose(now, c)
 	in.applyStateLocked()
 	ctx := in.lifetime.ctx
-	in.Go(func() { in.found(ctx, c, decision.Others, comparison) })
+	in.Go(func() { in.found(ctx, c, others, comparison) })
 }
 
 // found proposes c to the other instances, and starts its first replica if all accept. ctx ends if this instance gives
@@ -69,11 +69,12 @@ func (in *Instance) found(ctx context.Context, c *report.Cluster, others []*repo
 	err := all.Wait()
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	result := rules.DecideProposal(in.state, c, err == nil)
-	if result == rules.ProposalOutdated || in.Ctx.Err() != nil {
+	verdict := rules.DecideProposal(in.state, c, err == nil)
+	hasGivenUp := verdict.Unmet == rules.FounderStillFollows
+	if hasGivenUp || in.Ctx.Err() != nil {
 		return
 	}
-	if result != rules.ProposalAgreed {
+	if !verdict.Permits() {
 		in.state.GiveUpFounding()
 		in.applyStateLocked()
 		in.Log.Info("not all instances have agreed to the new cluster: trying again", "err", err)
@@ -91,18 +92,23 @@ func (in *Instance) found(ctx context.Context, c *report.Cluster, others []*repo
 // accept agrees to a proposal, unless something has changed since the founder's judgment. When it returns without an
 // error, the program's sessions have ended, and the hosted replica has stopped for good.
 func (in *Instance) accept(ctx context.Context, p *report.Proposal) (*backup.Carryover, error) {
-	in.mu.Lock()
-	now := in.now()
-	refusal := rules.Refusal(in.state, now, p)
-	if refusal == "" {
-		in.view.LogLoss(now, status.LostQuorum)
-		in.state.Accept(now, p.Cluster)
-		in.applyStateLocked()
-		in.view.LogJoining(p.Cluster.Voters()[report.FounderID])
-	}
-	in.mu.Unlock()
-	if refusal != "" {
-		return nil, errors.New(refusal)
+	if err := in.followProposal(p); err != nil {
+		return nil, err
 	}
 	return in.collectCarryover(ctx, p.Grace)
+}
+
+// followProposal leaves the instance's cluster for the proposed cluster, or returns why it refuses to.
+func (in *Instance) followProposal(p *report.Proposal) error {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	now := in.now()
+	if verdict := rules.DecideAcceptance(in.state, now, p); !verdict.Permits() {
+		return errors.New(in.view.Explain.Founding(verdict))
+	}
+	in.view.LogLoss(now, status.LostQuorum)
+	in.state.Accept(now, p.Cluster)
+	in.applyStateLocked()
+	in.view.LogJoining(p.Cluster.Voters()[report.FounderID])
+	return nil
 }

@@ -96,7 +96,6 @@ func New(cfg Config) (*Instance, error) {
 		StaysListed:  cfg.Engine.StaysListed,
 		NetNamespace: cfg.Engine.NetNamespace,
 		Times:        in.times,
-		NameOf:       in.names.Of,
 	})
 	hostname, _ := os.Hostname() // without one, the address names the instance
 	in.state.Label.Host = cmp.Or(cfg.Engine.Host, hostname)

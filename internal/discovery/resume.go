@@ -41,10 +41,10 @@ func (in *Instance) maybeResumeLocked() {
 		return
 	}
 	now := in.now()
-	if p.ListedAt == 0 && in.state.ListProblem() == "" {
+	if p.ListedAt == 0 && in.state.FindsItself() {
 		p.ListedAt = now.Uptime
 	}
-	if rules.ResumeObstacle(in.state, now) != "" {
+	if !rules.DecideResumption(in.state, now).Permits() {
 		return
 	}
 	in.Log.Info("resuming the replica of the former process", "replica", p.ID, "gap", p.Gap(now).Round(time.Millisecond))

@@ -161,7 +161,7 @@ func (in *Instance) rolloutLoop() {
 	for isActive := true; isActive && in.Sleep(in.times.Unit); {
 		in.mu.Lock()
 		isActive = in.rollout.isActive()
-		if isActive && !in.hasLeaderLocked() && in.state.ListProblem() == "" {
+		if isActive && !in.hasLeaderLocked() && in.state.FindsItself() {
 			for _, address := range in.rollout.nextTargets(in.state.Address(), in.Uptime()) {
 				in.contacts.startExchangeLocked(address)
 			}
@@ -175,7 +175,7 @@ func (in *Instance) rolloutLoop() {
 func (in *Instance) checkRolloutLocked() (silent []string) {
 	now := in.now()
 	mayHaveQuorum := in.state.Cluster() != nil && in.state.Quiet(now) < in.times.RolloutWait
-	hasOwnProblem := in.state.Leaving || in.state.HostErr != nil || in.state.ListProblem() != ""
+	hasOwnProblem := in.state.Leaving || in.state.HostErr != nil || !in.state.FindsItself()
 	if !mayHaveQuorum && !hasOwnProblem {
 		silent = in.rollout.silentAddresses(in.state.Address(), now.Uptime)
 	}

@@ -2,12 +2,10 @@ package list
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
@@ -213,18 +211,13 @@ func (all Sightings) Addresses() (addresses []string) {
 	return slices.Compact(addresses)
 }
 
-// Obstacle names a member that l lacks although it may be running, or returns "".
-func (all Sightings) Obstacle(l *List, nameOf func(address string) string) string {
-	var unaccounted []string
+// HiddenBy returns the addresses of the members that l lacks although they may be running, sorted.
+func (all Sightings) HiddenBy(l *List) (addresses []string) {
 	for _, s := range all {
 		if !l.Has(s.address) && !s.hasDeparted(l) {
-			unaccounted = append(unaccounted, nameOf(s.address))
+			addresses = append(addresses, s.address)
 		}
 	}
-	if len(unaccounted) == 0 {
-		return ""
-	}
-	slices.Sort(unaccounted)
-	return health.Advise(fmt.Sprintf("the replicas at %s are not listed, but may be newer than a cached answer from DNS", Abbreviate(slices.Compact(unaccounted))),
-		fmt.Sprintf("Wait up to %v for the cached discovery list to expire", l.AnswerAge()))
+	slices.Sort(addresses)
+	return slices.Compact(addresses)
 }

@@ -36,7 +36,7 @@ func TestSightingsShowADeparture(t *testing.T) {
 			all, c := make(Sightings), clusterOf(1, 1, 2)
 			all.SetMembers(c, c.Voters(), now)
 			all.Learn(&report.Report{Cluster: c, ListedFor: now, List: listOf(now, 1, 3).Digest, Sightings: map[uint64]report.Sighting{2: tt.reported}}, own, now)
-			require.Equal(t, tt.departed, all.Obstacle(tt.next, report.Label{}.At) == "")
+			require.Equal(t, tt.departed, len(all.HiddenBy(tt.next)) == 0)
 			require.Equal(t, tt.departed, all.Report(c, tt.next, now)[2].Ended)
 			require.False(t, all.Report(c, own, now)[2].Ended, "it is listed")
 		})
@@ -50,8 +50,8 @@ func TestEarlierReleaseProvesNoDeparture(t *testing.T) {
 	all.SetMembers(c, c.Voters(), now)
 	reported := map[uint64]report.Sighting{2: {Age: time.Hour, Ended: true}}
 	all.Learn(&report.Report{Cluster: c, List: next.Digest, Sightings: reported}, listOf(now, 1, 2, 3), now)
-	require.NotEmpty(t, all.Obstacle(next, report.Label{}.At))
-	require.Empty(t, all.Obstacle(listOf(now+timing.MaxAnswerAge, 1, 3), report.Label{}.At))
+	require.NotEmpty(t, all.HiddenBy(next))
+	require.Empty(t, all.HiddenBy(listOf(now+timing.MaxAnswerAge, 1, 3)))
 }
 
 func TestSightingsKeepMembers(t *testing.T) {
@@ -85,18 +85,18 @@ func TestRecordedMemberKeepsItsAge(t *testing.T) {
 	all.AddRecorded(recorded)
 	require.Equal(t, []Member{recorded}, all.Members())
 	require.Empty(t, all.LikelyFounders())
-	require.NotEmpty(t, all.Obstacle(listOf(timing.MaxAnswerAge-1, 1), report.Label{}.At))
-	require.Empty(t, all.Obstacle(later, report.Label{}.At))
+	require.NotEmpty(t, all.HiddenBy(listOf(timing.MaxAnswerAge-1, 1)))
+	require.Empty(t, all.HiddenBy(later))
 
 	all.SetMembers(c, c.Voters(), time.Second)
 	all.AddRecorded(recorded)
-	require.Empty(t, all.Obstacle(later, report.Label{}.At), "a resumption is no news of the member")
+	require.Empty(t, all.HiddenBy(later), "a resumption is no news of the member")
 	require.Len(t, all.LikelyFounders(), 1)
 
 	restarted := reporttest.VoterReport(c, 2)
 	restarted.Sightings = map[uint64]report.Sighting{2: {}}
 	all.Learn(restarted, later, time.Second)
-	require.NotEmpty(t, all.Obstacle(later, report.Label{}.At), "the member has restarted since the record")
+	require.NotEmpty(t, all.HiddenBy(later), "the member has restarted since the record")
 }
 
 // The former process knew the voter at host 3 only from its log, which may not have the address after a restart.

@@ -1,7 +1,6 @@
 package list
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"maps"
@@ -9,9 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
-	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
 // sampleChanges is the number of changes without a pause from which a list looks like a sample.
@@ -118,20 +115,3 @@ func (l *List) WasNamed(address string) bool {
 
 // Forget drops what is remembered of an address that has left the list.
 func (l *List) Forget(address string) { delete(l.lastNamed, address) }
-
-// Problem says what is wrong with the list of the instance at address, or "" if nothing is. address is "" if the
-// instance has found none.
-func (l *List) Problem(address string) string {
-	switch {
-	case l.Err != nil:
-		return printable.Escape(l.Err.Error())
-	case l.Addresses == nil:
-		return "Discover has not returned yet"
-	case !l.Has(address):
-		return health.Advise(fmt.Sprintf("%s is missing from the discovery list %s", cmp.Or(address, "this machine"), Abbreviate(l.Addresses)),
-			"Allow 30 s for DNS caches to expire. Then check that the list includes instances that are not ready: "+
-				"in Kubernetes, use a headless Service (clusterIP: None) with publishNotReadyAddresses: true. "+
-				"Kubernetes lists a pod only after all its containers have started, and their postStart hooks have ended")
-	}
-	return ""
-}

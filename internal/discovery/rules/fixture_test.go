@@ -66,10 +66,7 @@ func check[Decision any](t *testing.T, base func(*instance), rule func(*instance
 				require.Equal(t, tt.want, got)
 			}
 
-			untouched := build()
-			in.NameOf = nil // functions are never equal
-			untouched.NameOf = nil
-			require.Equal(t, untouched.State, in.State)
+			require.Equal(t, build().State, in.State)
 		})
 	}
 }
@@ -84,13 +81,21 @@ type instance struct {
 
 func newInstance() *instance {
 	in := &instance{
-		State: state.New(state.Config{ID: "this process", Groups: 1, Times: times, NameOf: report.Label{}.At}),
+		State: state.New(state.Config{ID: "this process", Groups: 1, Times: times}),
 		now:   state.Time{Uptime: time.Second, Lease: 24 * time.Hour, Wall: time.Unix(1e9, 0)},
 		inbox: make(map[int]*state.Message),
 	}
 	in.SetAddress(in.now, addr(1))
 	in.Pause.ServesUntil = math.MaxInt64
 	return in
+}
+
+func (in *instance) explainer() Explainer {
+	return Explainer{State: in.State, NameOf: report.Label{}.At}
+}
+
+func (in *instance) report() *report.Report {
+	return OwnReport(in.State, in.now, in.explainer().Founding)
 }
 
 func (in *instance) wait(d time.Duration) {

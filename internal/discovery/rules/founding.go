@@ -1,104 +1,58 @@
 package rules
 
 import (
-	"cmp"
-	"fmt"
-
-	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
-	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
-// A Founding is the decision whether to propose a cluster. The zero value means that no founding falls to this instance.
-type Founding struct {
-	// At most one of these three fields is set.
-	Silent   []string // the listed addresses that must respond first
-	Obstacle string   // what else the founder waits for
-	Propose  bool
+// The exported rules of this file come in the order of a founding. Each instance puts the result of DecideAgreement into
+// its reports. The founder judges those reports in DecideFounding, and proposes a cluster. Each other instance answers
+// by DecideAcceptance. The founder then starts the cluster if DecideProposal permits that.
 
-	Others []*report.Report // with Propose, the judged report of each instance that must accept
-}
-
-// DecideFounding applies rules 1 and 2 at the founder.
-func DecideFounding(s *state.State, now state.Time) Founding {
-	if s.HasLeader(now) || s.Phase() == state.Proposing || !IsFounder(s, now) {
-		return Founding{}
-	}
-	own := OwnReport(s, now)
-	reports := []*report.Report{own}
-	var silent []string
-	for _, address := range list.Without(s.List.Addresses, []string{s.Address()}) {
-		r := s.ReportFrom(now, address)
-		if r == nil {
-			silent = append(silent, address)
-			continue
-		}
-		// Voters cannot elect a leader while they are cut off, so that time does not count against them.
-		judged := *r
-		judged.Quiet = min(r.Quiet, now.Uptime-s.Peers[address].AnsweringSince)
-		reports = append(reports, &judged)
-	}
-
-	obstacle := judge(reports, s.Times.Stuck)
-	if own.CannotFound {
-		obstacle = health.Advise(fmt.Sprintf("%s cannot host a replica: %v", own.Name(), s.HostErr), health.DirAdvice)
-	}
-	switch {
-	case s.List.KeepsChanging(): // the founder's own obstacle says more than the silent addresses of a sample
-		return Founding{Obstacle: obstacle}
-	case len(silent) > 0:
-		return Founding{Silent: silent}
-	case obstacle != "":
-		return Founding{Obstacle: obstacle}
-	}
-	return Founding{Propose: true, Others: reports[1:]}
-}
-
-// Obstacle says why this instance would not agree to a new cluster, or returns "" if it would.
-func Obstacle(s *state.State, now state.Time) string {
-	l := s.List
+// DecideAgreement decides whether this instance would agree to a new cluster now. It applies rule 2, and the part of rule 1
+// that needs no other instance's list. A verdict that forbids is the obstacle in the instance's report.
+func DecideAgreement(s *state.State, now state.Time) Verdict {
 	settle := s.Times.Settle
 	switch {
 	case s.Leaving:
-		return "it is shutting down"
+		return Verdict{Unmet: NotLeaving}
 	case s.Phase() == state.Proposing:
-		return "it is bootstrapping a new cluster"
+		return Verdict{Unmet: NotProposing}
 	case s.Cluster() != nil && s.Quiet(now) < settle:
-		return fmt.Sprintf("it is waiting up to %v for a leader of its cluster", settle)
-	case s.ListProblem() != "":
-		return s.ListProblem()
-	case l.KeepsChanging():
-		return health.Advise("the discovery list keeps changing", "Check that each lookup returns all instances, not a sample")
-	case !l.Settled(settle):
-		return health.Advise("the discovery list is new or has just changed", fmt.Sprintf("Wait: the list must stay the same for %v", settle))
+		return Verdict{Unmet: QuorumIsSilent}
+	case !s.FindsItself():
+		return Verdict{Unmet: ListNamesInstance}
+	case s.List.KeepsChanging():
+		return Verdict{Unmet: ListIsNoSample}
+	case !s.List.Settled(settle):
+		return Verdict{Unmet: ListHasSettled}
 	}
-	return cmp.Or(omission(s, now, s.Sightings), hiddenProcess(s, s.Recent))
+	if v := listIsComplete(s, now, s.Sightings); !v.Permits() {
+		return v
+	}
+	if hidden := s.Recent.HiddenBy(s.List); len(hidden) > 0 { // listIsComplete has checked only this process's promises
+		return Verdict{Unmet: PromiseBinds, Addresses: hidden}
+	}
+	return permit()
 }
 
-// hiddenProcess names a recent process that the list lacks, or returns "".
-func hiddenProcess(s *state.State, recent list.RecentProcesses) string {
-	hidden := recent.HiddenBy(s.List)
-	if len(hidden) == 0 {
-		return ""
-	}
-	return health.Advise(s.NameOf(hidden[0])+" is not listed, but may have restarted since DNS cached the discovery list",
-		fmt.Sprintf("Wait up to %v for the cached list to expire", s.List.AnswerAge()))
-}
-
-// omission names an instance that the list lacks although it may be running, or returns "".
-func omission(s *state.State, now state.Time, members list.Sightings) string {
+// listIsComplete demands that the list names every process that may be running, as far as this instance knows.
+func listIsComplete(s *state.State, now state.Time, members list.Sightings) Verdict {
 	isMissing := func(r *report.Report) bool { return !s.List.Has(r.Address) && mayBelong(s, now, r) }
 	if r := s.FindReport(now, isMissing); r != nil { // rule 1
-		return health.Advise(r.Name()+" is running, but is missing from the discovery list",
-			health.ListAdvice+". If that instance belongs to another deployment, give each deployment its own Options.Cluster")
+		return Verdict{Unmet: AnswererIsListed, Report: r}
 	}
 	if address := unlistedWithOtherCredentials(s); address != "" { // rule 1, for a process that cannot send a report
-		return health.Advise(s.NameOf(address)+" is running with other credentials, and has left the discovery list",
-			"If that process belongs to this deployment, correct the secret and the list. Otherwise restart this instance")
+		return Verdict{Unmet: RefuserIsListed, Addresses: []string{address}}
 	}
-	return cmp.Or(hiddenProcess(s, s.Recent.From(list.Promised)), members.Obstacle(s.List, s.NameOf)) // rule 2
+	if hidden := s.Recent.From(list.Promised).HiddenBy(s.List); len(hidden) > 0 { // rule 2, for a member that resumes
+		return Verdict{Unmet: PromiseBinds, Addresses: hidden}
+	}
+	if hidden := members.HiddenBy(s.List); len(hidden) > 0 { // rule 2
+		return Verdict{Unmet: EveryVoterCounts, Addresses: hidden}
+	}
+	return permit()
 }
 
 // unlistedWithOtherCredentials returns the lowest address that has left the list, and whose process refuses this
@@ -111,44 +65,82 @@ func unlistedWithOtherCredentials(s *state.State) (found string) {
 	}
 	for address, p := range s.Peers {
 		hasLeft := s.List.WasNamed(address) && !s.List.Has(address)
-		hasOtherCredentials := peer.MismatchOf(p.Err) != 0
 		isLowest := found == "" || address < found
-		if hasLeft && hasOtherCredentials && isLowest {
+		if hasLeft && p.HasOtherCredentials && isLowest {
 			found = address
 		}
 	}
 	return found
 }
 
-// Refusal applies rule 3 at an instance that gets a proposal. It says why the instance must refuse, or returns "".
-func Refusal(s *state.State, now state.Time, p *report.Proposal) string {
-	if obstacle := Obstacle(s, now); obstacle != "" {
-		return obstacle
+// DecideFounding applies rules 1 and 2 at the founder. If it permits a proposal, others has the judged report of each
+// instance that must accept.
+func DecideFounding(s *state.State, now state.Time) (_ Verdict, others []*report.Report) {
+	if s.HasLeader(now) || s.Phase() == state.Proposing || !IsFounder(s, now) {
+		return Verdict{Unmet: FounderIsDue}, nil
+	}
+	var silent []string
+	for _, address := range list.Without(s.List.Addresses, []string{s.Address()}) {
+		r := s.ReportFrom(now, address)
+		if r == nil {
+			silent = append(silent, address)
+			continue
+		}
+		// Voters cannot elect a leader while they are cut off, so that time does not count against them.
+		judged := *r
+		judged.Quiet = min(r.Quiet, now.Uptime-s.Peers[address].AnsweringSince)
+		others = append(others, &judged)
+	}
+
+	own := judgeFounder(s, now)
+	switch {
+	case !own.Permits() && s.List.KeepsChanging(): // that says more than the silent addresses of a sample
+		return own, nil
+	case len(silent) > 0:
+		return Verdict{Unmet: AllAnswer, Addresses: silent}, nil
+	case !own.Permits():
+		return own, nil
+	}
+	reports := append([]*report.Report{describe(s, now)}, others...)
+	if v := judge(reports, s.Times.Stuck); !v.Permits() {
+		return v, nil
+	}
+	return permit(), others
+}
+
+// judgeFounder demands of the founder what judge demands of the other instances, and that it can host the first replica.
+func judgeFounder(s *state.State, now state.Time) Verdict {
+	if cannotFound(s, now) {
+		return Verdict{Unmet: FounderCanHost}
+	}
+	if v := DecideAgreement(s, now); !v.Permits() {
+		return Verdict{Unmet: FounderAgrees, Cause: &v}
+	}
+	return permit()
+}
+
+// DecideAcceptance applies rule 3 at an instance that gets a proposal.
+func DecideAcceptance(s *state.State, now state.Time, p *report.Proposal) Verdict {
+	if v := DecideAgreement(s, now); !v.Permits() {
+		return v
 	}
 	isUnchanged := p.Instance == s.ID && p.Revision == s.Revision()
 	if p.Cluster == nil || !isUnchanged {
-		return "it has changed since its last report"
+		return Verdict{Unmet: ReportIsCompared}
 	}
-	return ""
+	return permit()
 }
 
-// A ProposalResult is what a founder does once its proposal has been answered.
-type ProposalResult int
-
-const (
-	ProposalOutdated ProposalResult = iota // do nothing: the founder has given the proposal up already
-	ProposalFailed                         // give the proposal up
-	ProposalAgreed                         // start the first replica
-)
-
-// DecideProposal applies rule 3 at the founder that has proposed c.
-func DecideProposal(s *state.State, c *report.Cluster, allHaveAccepted bool) ProposalResult {
+// DecideProposal applies rule 3 at the founder that has proposed c. It decides whether the first replica may start.
+func DecideProposal(s *state.State, c *report.Cluster, allHaveAccepted bool) Verdict {
 	isStillProposing := s.Phase() == state.Proposing && c.Is(s.Cluster())
 	switch {
 	case !isStillProposing:
-		return ProposalOutdated
-	case !allHaveAccepted || s.Leaving:
-		return ProposalFailed
+		return Verdict{Unmet: FounderStillFollows}
+	case !allHaveAccepted:
+		return Verdict{Unmet: AllAccept}
+	case s.Leaving:
+		return Verdict{Unmet: NotLeaving}
 	}
-	return ProposalAgreed
+	return permit()
 }

@@ -1,7 +1,6 @@
 package rules
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"syscall"
@@ -24,13 +23,15 @@ func TestDecideFounding(t *testing.T) {
 		in.from(2)
 	}
 	describe := func(in *instance) string {
-		switch d := DecideFounding(in.State, in.now); {
-		case d.Propose:
-			return fmt.Sprint("propose to ", len(d.Others), ": ", d.Others[0].Address)
-		case len(d.Silent) > 0:
-			return fmt.Sprint("silent: ", d.Silent)
+		switch v, others := DecideFounding(in.State, in.now); {
+		case v.Permits():
+			return fmt.Sprint("propose to ", len(others), ": ", others[0].Address)
+		case v.Unmet == AllAnswer:
+			return fmt.Sprint("silent: ", v.Addresses)
+		case v.Unmet == FounderIsDue:
+			return notItsTurn
 		default:
-			return cmp.Or(d.Obstacle, notItsTurn)
+			return in.explainer().Founding(v)
 		}
 	}
 	check(t, twoIdleInstances, describe, []row[string]{
@@ -73,7 +74,9 @@ func TestDecideFounding(t *testing.T) {
 	})
 }
 
-func obstacleOf(in *instance) string { return Obstacle(in.State, in.now) }
+func obstacleOf(in *instance) string {
+	return in.explainer().Founding(DecideAgreement(in.State, in.now))
+}
 
 func TestObstacle(t *testing.T) {
 	const mayHaveRestarted = "may have restarted"
@@ -154,7 +157,7 @@ func TestKnownMembersAreObstacles(t *testing.T) {
 			member.answer(1, 2, 3)
 			member.follow(old)
 			member.StartReplica(3)
-			in.Learn(in.now, OwnReport(member.State, member.now))
+			in.Learn(in.now, member.report())
 			in.settle(1, 2)
 		}, waitsFor(3)},
 		{"order_is_of_voter/its answer lacked the new address", func(in *instance) {
@@ -211,7 +214,7 @@ func TestRefusal(t *testing.T) {
 		in.follow(old)
 		in.StartReplica(1)
 		in.settle(1, 2, 3)
-		judged := OwnReport(in.State, in.now)
+		judged := in.report()
 		in.proposal = &report.Proposal{Cluster: proposedBy(3, 2), Instance: judged.Instance, Revision: judged.Revision}
 	}
 	// settled lets the obstacles pass that a change causes for a while.
@@ -221,7 +224,9 @@ func TestRefusal(t *testing.T) {
 			in.settle(1, 2, 3)
 		}
 	}
-	check(t, wasJudged, func(in *instance) string { return Refusal(in.State, in.now, in.proposal) }, []row[string]{
+	check(t, wasJudged, func(in *instance) string {
+		return in.explainer().Founding(DecideAcceptance(in.State, in.now, in.proposal))
+	}, []row[string]{
 		{"nothing has changed", settled(func(in *instance) { in.Learn(in.now, voterReport(old, 2)) }), ""},
 		{"it has an obstacle now", func(in *instance) { in.Leaving = true }, "shutting down"},
 		{"the proposal has no cluster", func(in *instance) { in.proposal.Cluster = nil }, hasChanged},
@@ -245,16 +250,16 @@ func TestRefusal(t *testing.T) {
 func TestDecideProposal(t *testing.T) {
 	c := proposedBy(1, 1)
 	hasProposed := func(in *instance) { in.Propose(in.now, c) }
-	oneHasRefused := func(in *instance) ProposalResult { return DecideProposal(in.State, c, false) }
-	check(t, hasProposed, oneHasRefused, []row[ProposalResult]{
-		{"all_accept", nil, ProposalFailed},
+	oneHasRefused := func(in *instance) Verdict { return DecideProposal(in.State, c, false) }
+	check(t, hasProposed, oneHasRefused, []row[Verdict]{
+		{"all_accept", nil, Verdict{Unmet: AllAccept}},
 	})
-	allHaveAccepted := func(in *instance) ProposalResult { return DecideProposal(in.State, c, true) }
-	check(t, hasProposed, allHaveAccepted, []row[ProposalResult]{
-		{"nothing has changed", nil, ProposalAgreed},
-		{"it is shutting down", func(in *instance) { in.Leaving = true }, ProposalFailed},
-		{"founder_still_follows/it has adopted a cluster", func(in *instance) { in.follow(clusterOf(2, 1, 2)) }, ProposalOutdated},
-		{"founder_still_follows/it has given up", (*instance).GiveUpFounding, ProposalOutdated},
-		{"founder_still_follows/it has proposed again", func(in *instance) { in.Propose(in.now, proposedBy(2, 1)) }, ProposalOutdated},
+	allHaveAccepted := func(in *instance) Verdict { return DecideProposal(in.State, c, true) }
+	check(t, hasProposed, allHaveAccepted, []row[Verdict]{
+		{"nothing has changed", nil, permit()},
+		{"it is shutting down", func(in *instance) { in.Leaving = true }, Verdict{Unmet: NotLeaving}},
+		{"founder_still_follows/it has adopted a cluster", func(in *instance) { in.follow(clusterOf(2, 1, 2)) }, Verdict{Unmet: FounderStillFollows}},
+		{"founder_still_follows/it has given up", (*instance).GiveUpFounding, Verdict{Unmet: FounderStillFollows}},
+		{"founder_still_follows/it has proposed again", func(in *instance) { in.Propose(in.now, proposedBy(2, 1)) }, Verdict{Unmet: FounderStillFollows}},
 	})
 }

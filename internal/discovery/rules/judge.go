@@ -1,28 +1,24 @@
 package rules
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
-	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
-// judge says why no cluster may be founded, or "" if one may. reports has one report for each listed address that
-// responds, the founder's first. stuck is how long a quorum of voters that all answer gets to elect a leader.
-func judge(reports []*report.Report, stuck time.Duration) string {
+// judge decides whether the reports allow a new cluster. There is one report for each listed address, and the founder's
+// comes first. stuck is how long a quorum of voters that all answer gets to elect a leader.
+func judge(reports []*report.Report, stuck time.Duration) Verdict {
 	own := reports[0]
 	for _, r := range reports {
 		switch {
-		case r.Obstacle != "":
-			return r.Name() + ": " + printable.Escape(r.Obstacle)
+		case r.Obstacle != "": // rules 1 and 2, as DecideAgreement has applied them at the sender
+			return Verdict{Unmet: ReportsAreJudged, Report: r}
 		case r.Groups != own.Groups:
-			return fmt.Sprintf("Options.Groups is %d at %s and %d at %s: it must be the same", own.Groups, own.Name(), r.Groups, r.Name())
-		case r.List != own.List:
-			problem := fmt.Sprintf("the discovery lists differ: %s has %d addresses, and %s has %d", own.Name(), own.ListSize, r.Name(), r.ListSize)
-			return health.Advise(problem, health.ListAdvice)
+			return Verdict{Unmet: GroupsAgree, Report: r}
+		case r.List != own.List: // rule 1
+			return Verdict{Unmet: ListsAgree, Report: r}
 		}
 	}
 
@@ -42,9 +38,8 @@ func judge(reports []*report.Report, stuck time.Duration) string {
 			}
 		}
 		if 2*answering > len(voters) {
-			return health.Advise(fmt.Sprintf("%d of %d voters respond, but have no leader", answering, len(voters)),
-				fmt.Sprintf("Wait: they have %v to elect a leader, and then the instances bootstrap a new cluster", stuck))
+			return Verdict{Unmet: VotersHadTime, Responding: answering, Voters: len(voters)}
 		}
 	}
-	return ""
+	return permit()
 }

@@ -32,7 +32,7 @@ func TestJudge(t *testing.T) {
 			c := clusterOf(1, 1, 1, 2, 3)
 			a, b := voterReport(c, 1), voterReport(c, 2)
 			tt.change(a, b)
-			got := judge([]*report.Report{a, b}, stuck)
+			got := newInstance().explainer().Founding(judge([]*report.Report{a, b}, stuck))
 			require.Contains(t, got, tt.want)
 			require.Equal(t, tt.want == "", got == "", got)
 		})

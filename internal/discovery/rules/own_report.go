@@ -1,12 +1,24 @@
 package rules
 
 import (
+	"cmp"
+
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 )
 
-// OwnReport returns the instance's report, with the fields on which the rules of other instances depend.
-func OwnReport(s *state.State, now state.Time) *report.Report {
+// OwnReport returns the instance's report, with the fields on which the rules of other instances depend. explain gives
+// the text of its obstacle.
+func OwnReport(s *state.State, now state.Time, explain func(Verdict) string) *report.Report {
+	r := describe(s, now)
+	if v := DecideAgreement(s, now); !v.Permits() {
+		r.Obstacle = cmp.Or(explain(v), "it has an obstacle") // to a founder, an empty text means that the instance agrees
+	}
+	return r
+}
+
+// describe returns the instance's report, without its obstacle.
+func describe(s *state.State, now state.Time) *report.Report {
 	r := &report.Report{
 		Instance: s.ID,
 		Revision: s.Revision(),
@@ -31,7 +43,6 @@ func OwnReport(s *state.State, now state.Time) *report.Report {
 		ListedFor: max(s.ListedFor(now), 1),
 
 		CannotFound:  cannotFound(s, now),
-		Obstacle:     Obstacle(s, now),
 		WantsRestore: wantsRestore(s),
 		Rival:        rivalAddress(s, now),
 		Replaced:     s.Replaced(),

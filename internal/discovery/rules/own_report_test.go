@@ -8,7 +8,7 @@ import (
 )
 
 func TestReportShowsAnUnusableList(t *testing.T) {
-	isUnlisted := func(in *instance) bool { return OwnReport(in.State, in.now).Unlisted }
+	isUnlisted := func(in *instance) bool { return in.report().Unlisted }
 	check(t, func(in *instance) { in.answer(1, 2) }, isUnlisted, []row[bool]{
 		{"the list names the instance", nil, false},
 		{"the list lacks the instance", func(in *instance) { in.answer(2) }, true},
@@ -22,7 +22,7 @@ func TestReportHasTheAgesOfTheMembers(t *testing.T) {
 		in.follow(clusterOf(1, 1, 1, 2))
 	}
 	ages := func(in *instance) (ages []time.Duration) {
-		sightings := OwnReport(in.State, in.now).Sightings
+		sightings := in.report().Sightings
 		for _, id := range slices.Sorted(maps.Keys(sightings)) {
 			ages = append(ages, sightings[id].Age)
 		}

@@ -1,45 +1,41 @@
 package rules
 
 import (
-	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 )
 
-// ResumeObstacle says why the recorded replica must not be reopened now. It returns "" if it may, or there is none.
-func ResumeObstacle(s *state.State, now state.Time) string {
+// DecideResumption applies rule 5. It decides whether the recorded replica may be reopened now.
+func DecideResumption(s *state.State, now state.Time) Verdict {
 	p := s.Resumption()
 	switch {
 	case p == nil:
-		return ""
+		return Verdict{Unmet: IsResuming}
 	case s.Leaving:
-		return "the instance is shutting down"
-	case s.ListProblem() != "":
-		return s.ListProblem()
+		return Verdict{Unmet: NotLeaving}
+	case !s.FindsItself():
+		return Verdict{Unmet: ListNamesInstance}
 	case !s.Pause.MayServe(now): // it would write a record without the replica
-		return "the process has just started, or was paused"
+		return Verdict{Unmet: NotPaused}
 	}
 	isSuccessor := func(r *report.Report) bool {
 		return !r.Follows(p.Cluster) && showsListedRival(s, r)
 	}
 	if r := s.FindReport(now, isSuccessor); r != nil { // a wrong list may have led to a founding without the witness
-		return "another cluster is running at " + r.Name()
+		return Verdict{Unmet: NoListedRival, Report: r}
 	}
-	obstacle := staysListedObstacle(s, now, p)
-	if obstacle == "" || hasWitness(s, now, p) || isGapShort(s, now, p) {
-		return ""
+	byStaysListed := proveByStaysListed(s, now, p)
+	if byStaysListed.Permits() || proveByWitness(s, now, p).Permits() || proveByShortGap(s, now, p).Permits() {
+		return permit()
 	}
-	return health.Message{
-		Problem: "no instance that has run throughout the restart responds, so a new cluster may have replaced the old one",
-		Details: obstacle,
-	}.String()
+	return Verdict{Unmet: NeverRunsTwice, Cause: &byStaysListed}
 }
 
-// hasWitness reports whether an instance has followed the cluster throughout the gap. Any founding would have
+// proveByWitness demands an instance that has followed the cluster throughout the gap. Any founding would have
 // needed its acceptance.
-func hasWitness(s *state.State, now state.Time, p *state.Resumption) bool {
+func proveByWitness(s *state.State, now state.Time, p *state.Resumption) Verdict {
 	gap := p.Gap(now)
 	isWitness := func(r *report.Report) bool {
 		promise := s.Peers[r.Address].Promise
@@ -49,39 +45,44 @@ func hasWitness(s *state.State, now state.Time, p *state.Resumption) bool {
 		followedFor := promise.Following - promise.Following/8 // an eighth for drift
 		return s.List.Has(r.Address) && r.Follows(p.Cluster) && followedFor > gap
 	}
-	return s.FindReport(now, isWitness) != nil
+	if s.FindReport(now, isWitness) == nil {
+		return Verdict{Unmet: WitnessIsOlder}
+	}
+	return permit()
 }
 
-// isGapShort reports whether a cluster that was founded in the gap would still be in its grace period, and all
+// proveByShortGap demands that a cluster that was founded in the gap would still be in its grace period, and that all
 // instances answer that there is none. It demands as much of the list as a founding does.
-func isGapShort(s *state.State, now state.Time, p *state.Resumption) bool {
+func proveByShortGap(s *state.State, now state.Time, p *state.Resumption) Verdict {
 	l := s.List
 	switch {
 	case p.Gap(now) >= s.Times.ShortGap:
-		return false
-	case omission(s, now, possibleFounders(s)) != "":
-		return false
+		return Verdict{Unmet: RecordIsYoung}
+	case !listIsComplete(s, now, possibleFounders(s)).Permits():
+		return Verdict{Unmet: MembersAreGone}
 	case l.Digest != p.List && !l.Settled(s.Times.Unit): // one answer may be a sample
-		return false
+		return Verdict{Unmet: ListHasSettled}
 	case s.HasBackup: // all may have been restarted to restore it
-		return false
+		return Verdict{Unmet: NoBackupWaits}
 	}
 	for _, address := range l.Addresses {
 		if address == s.Address() {
 			continue
 		}
 		r := s.ReportFrom(now, address)
-		if r == nil {
-			return false
-		}
-		promise := s.Peers[address].Promise
-		hasPromised := promise != nil && promise.ListIsComplete
-		hasSameList := r.List == l.Digest
-		if !hasPromised || !hasSameList || r.FollowsOtherThan(p.Cluster) {
-			return false
+		promise := s.PeerOrZero(address).Promise
+		switch {
+		case r == nil || promise == nil:
+			return Verdict{Unmet: AllPromise}
+		case !promise.ListIsComplete:
+			return Verdict{Unmet: MembersAreGone}
+		case r.List != l.Digest:
+			return Verdict{Unmet: ListsAgree, Report: r}
+		case r.FollowsOtherThan(p.Cluster):
+			return Verdict{Unmet: NoOtherCluster, Report: r}
 		}
 	}
-	return true
+	return permit()
 }
 
 // possibleFounders returns the members that may have bootstrapped a cluster during a restart. With Join, those from
@@ -108,7 +109,7 @@ func PromiseTo(s *state.State, now state.Time, peer *state.Peer) *report.Promise
 		return nil
 	}
 	followedFor := now.Uptime - max(s.FollowedSince(), s.AbsentAt())
-	listsEveryone := s.ListProblem() == "" && omission(s, now, possibleFounders(s)) == ""
+	listsEveryone := s.FindsItself() && listIsComplete(s, now, possibleFounders(s)).Permits()
 	return &report.Promise{Instance: peer.PromisedTo, Following: followedFor, ListIsComplete: listsEveryone && !wantsRestore(s)}
 }
 
@@ -129,7 +130,7 @@ func ResumeTargets(s *state.State, now state.Time) (targets []string) {
 	switch {
 	case p == nil:
 		return nil
-	case p.Gap(now) < s.Times.ShortGap, doubtStaysListed(s, p) == "":
+	case p.Gap(now) < s.Times.ShortGap, hasStayedListed(s, p).Permits():
 		return s.List.Addresses
 	}
 	for _, m := range p.Cluster.Members {

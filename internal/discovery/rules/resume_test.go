@@ -26,7 +26,9 @@ func (in *instance) findRecord(gap time.Duration) {
 	})
 }
 
-func resumeObstacleOf(in *instance) string { return ResumeObstacle(in.State, in.now) }
+func resumeObstacleOf(in *instance) string {
+	return in.explainer().Resumption(DecideResumption(in.State, in.now))
+}
 
 func TestProofByAWitness(t *testing.T) {
 	const gap = 7 * time.Minute
@@ -51,7 +53,7 @@ func TestProofByAWitness(t *testing.T) {
 		{"promise_is_to_listed", func(in *instance) {
 			in.answer(2)
 			witness := newInstance()
-			witness.MakePromise(witness.now, OwnReport(in.State, in.now))
+			witness.MakePromise(witness.now, in.report())
 			in.message(2).Promise.Instance = witness.PeerAt(addr(1)).PromisedTo
 			in.answer(1, 2)
 		}, noProof},

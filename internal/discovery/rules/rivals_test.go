@@ -97,7 +97,7 @@ func TestRecentHost(t *testing.T) {
 }
 
 func TestRivalIsReported(t *testing.T) {
-	check(t, founderBesideARival, func(in *instance) string { return OwnReport(in.State, in.now).Rival }, []row[string]{
+	check(t, founderBesideARival, func(in *instance) string { return in.report().Rival }, []row[string]{
 		{"in the grace period", nil, addr(3)},
 		{"not without a cluster", func(in *instance) {
 			in.Abandon(in.now)

@@ -1,7 +1,6 @@
 package rules
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
@@ -11,33 +10,29 @@ import (
 // While an address stays listed, every founding needs the acceptance of a process there, which erases the record first. So
 // the record itself proves that its cluster was not replaced. See docs/design/discovery-restarts.md, "Where the list keeps the address".
 
-// UnknownNamespace says why StaysListed cannot work on this machine.
-const UnknownNamespace = "Options.StaysListed has no effect: the kernel does not identify network namespaces, which Linux does from 5.14 on"
-
-// doubtStaysListed says why some answer may have lacked the address since the replica ran, or returns "".
-func doubtStaysListed(s *state.State, p *state.Resumption) string {
+// hasStayedListed demands that no answer can have lacked the address since the replica ran.
+func hasStayedListed(s *state.State, p *state.Resumption) Verdict {
 	switch {
 	case !s.StaysListed:
-		return "Options.StaysListed is not set"
+		return Verdict{Unmet: AllDeclare}
 	case s.NetNamespace == 0:
-		return UnknownNamespace
+		return Verdict{Unmet: SandboxIsSame}
 	case s.Listing == nil || s.Listing.Since > p.LeaseClock:
-		return "Options.StaysListed does not apply: nothing shows that the address stayed listed. That is normal after Shutdown, " +
-			"and at the first restart with the option. Otherwise check that the discovery list keeps the address of a crashed process"
+		return Verdict{Unmet: SandboxIsOfReplica}
 	case p.LeaseClock-s.Listing.Since < s.List.AnswerAge():
-		return fmt.Sprintf("Options.StaysListed does not apply: the instance had been listed for less than %v, so a cached answer may have lacked it", s.List.AnswerAge())
+		return Verdict{Unmet: ListedInCaches}
 	}
-	return ""
+	return permit()
 }
 
-// staysListedObstacle says why StaysListed does not allow the resumption now, or returns "".
-func staysListedObstacle(s *state.State, now state.Time, p *state.Resumption) string {
-	if doubt := doubtStaysListed(s, p); doubt != "" {
-		return doubt
+// proveByStaysListed demands that the address has stayed listed, and that no sign speaks against the resumption.
+func proveByStaysListed(s *state.State, now state.Time, p *state.Resumption) Verdict {
+	if v := hasStayedListed(s, p); !v.Permits() {
+		return v
 	}
 	hasBackup := func(r *report.Report) bool { return r.WantsRestore && s.List.Has(r.Address) }
 	if wantsRestore(s) || s.FindReport(now, hasBackup) != nil { // all may have been restarted for that
-		return "an instance has Options.Restore"
+		return Verdict{Unmet: NoBackupWaits}
 	}
 
 	// The rest matters only if the option was set by mistake.
@@ -47,7 +42,7 @@ func staysListedObstacle(s *state.State, now state.Time, p *state.Resumption) st
 		return s.List.Has(r.Address) && (followsOther || resumesOther)
 	}
 	if r := s.FindReport(now, knowsOtherCluster); r != nil {
-		return r.Name() + " knows another cluster"
+		return Verdict{Unmet: NoOtherCluster, Report: r}
 	}
 	isPending := func(address string) bool {
 		peer := s.Peers[address]
@@ -55,7 +50,7 @@ func staysListedObstacle(s *state.State, now state.Time, p *state.Resumption) st
 	}
 	patience := s.Times.Response + now.HandshakeSlack // a dead machine never answers
 	if now.Uptime-p.ListedAt < patience && slices.ContainsFunc(s.List.Addresses, isPending) {
-		return "the other instances have had no time to answer"
+		return Verdict{Unmet: OthersHadTime}
 	}
-	return ""
+	return permit()
 }

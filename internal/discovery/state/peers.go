@@ -23,6 +23,8 @@ type Peer struct {
 	Err      error // why the latest exchange has failed, unless a report has arrived since
 	FailedAt time.Duration
 	TriedAt  time.Duration // the start of the latest exchange that got a response, or failed on a new stream
+
+	HasOtherCredentials bool // Err shows that the Secrets or TLS of the two processes differ
 }
 
 // Uptime returns the present uptime of the peer's process, which must have reported.
@@ -71,6 +73,7 @@ func (s *State) Hear(now Time, m *Message) (isLatest bool) {
 	p.ListsOurCluster = m.ListsYourCluster || !r.ChecksRivals()
 	p.HeardAt = now.Uptime
 	p.Err = nil
+	p.HasOtherCredentials = false
 	p.Promise = nil
 	if m.Promise != nil && m.Promise.Instance == s.ID {
 		p.Promise = m.Promise

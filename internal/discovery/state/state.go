@@ -18,9 +18,6 @@ type Config struct {
 	StaysListed  bool   // Options.StaysListed
 	NetNamespace uint64 // 0 if the kernel does not identify it
 	Times        timing.Times
-
-	// NameOf names the instance at an address in a message. No decision depends on the name.
-	NameOf func(address string) string
 }
 
 // A Time is one moment, on each clock of the process.
@@ -109,12 +106,9 @@ func (s *State) Address() string { return s.address }
 // AbsentAt returns when the instance was last unlisted or paused, and so may have missed a founding.
 func (s *State) AbsentAt() time.Duration { return s.absentAt }
 
-// ListProblem says what keeps the instance from finding itself in the list, or returns "".
-func (s *State) ListProblem() string {
-	if s.AddressErr != nil && s.List.Err == nil {
-		return s.AddressErr.Error()
-	}
-	return s.List.Problem(s.address)
+// FindsItself reports whether the latest answer was usable, and names the instance at an address of its own.
+func (s *State) FindsItself() bool {
+	return s.List.Err == nil && s.AddressErr == nil && s.List.Has(s.address)
 }
 
 // A Pause is the state of the guard that keeps a hosted replica from serving after a long pause of the process. The

@@ -48,7 +48,7 @@ func (s *State) GiveUpResuming() {
 	}
 }
 
-// Resume goes from Resuming to Established, in the recorded cluster. rules.ResumeObstacle guards it.
+// Resume goes from Resuming to Established, in the recorded cluster. rules.DecideResumption guards it.
 func (s *State) Resume(now Time) {
 	if s.phase == Resuming {
 		s.follow(now, s.resumption.Cluster, Established)
@@ -61,7 +61,7 @@ func (s *State) Propose(now Time, c *report.Cluster) {
 	s.follow(now, c, Proposing)
 }
 
-// Accept goes to Starting, in the cluster c that another instance has proposed. rules.Refusal guards it.
+// Accept goes to Starting, in the cluster c that another instance has proposed. rules.DecideAcceptance guards it.
 func (s *State) Accept(now Time, c *report.Cluster) {
 	s.notePredecessor()
 	s.follow(now, c, Starting)

@@ -24,7 +24,7 @@ func (v *View) LogLoss(now state.Time, warning string, args ...any) {
 	case state.Established:
 		v.Env.Log.Warn(warning, args...)
 	case state.Resuming:
-		why := cmp.Or(rules.ResumeObstacle(v.State, now), "the instances have agreed on a new cluster")
+		why := cmp.Or(v.Explain.Resumption(rules.DecideResumption(v.State, now)), "the instances have agreed on a new cluster")
 		v.LogNotResuming(why, v.State.Crashes == 0 /* wasShutDown */)
 	}
 }

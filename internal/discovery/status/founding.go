@@ -14,20 +14,27 @@ import (
 
 // This file says what an instance without a cluster waits for.
 
-// NoteFounding takes in the latest decision whether this instance proposes a cluster.
-func (v *View) NoteFounding(decision rules.Founding) {
-	v.waiting = decision.Obstacle
-	if len(decision.Silent) > 0 {
-		v.waiting = v.silenceObstacle(decision.Silent)
+// NoteFounding takes in the latest verdict on whether this instance proposes a cluster.
+func (v *View) NoteFounding(verdict rules.Verdict) {
+	switch verdict.Unmet {
+	case rules.FounderIsDue:
+		v.waiting = ""
+	case rules.AllAnswer:
+		v.waiting = v.silenceObstacle(verdict.Addresses)
+	default:
+		v.waiting = v.Explain.Founding(verdict)
 	}
 }
+
+// ClearWaiting forgets the latest verdict, since the instance has begun or ceased to follow a cluster.
+func (v *View) ClearWaiting() { v.waiting = "" }
 
 // Waiting returns the field Waiting of the instance's report.
 func (v *View) Waiting() string { return v.waiting }
 
 // foundingObstacle says what the founding of a cluster waits for, as far as this instance knows.
 func (v *View) foundingObstacle() (health.Cause, string) {
-	if problem := v.State.ListProblem(); problem != "" {
+	if problem := v.Explain.ListProblem(); problem != "" {
 		return health.BadList, problem
 	}
 	cause := health.NoCluster
@@ -59,7 +66,7 @@ func (v *View) foundingObstacle() (health.Cause, string) {
 	founder := rules.Founder(v.State, v.Now())
 	switch r := v.reportFrom(founder); {
 	case v.State.List.KeepsChanging():
-		return health.BadList, rules.Obstacle(v.State, v.Now())
+		return health.BadList, v.ownObstacle()
 	case r == nil:
 		silent := v.silentAddresses()
 		if !slices.Contains(silent, founder) { // the first call to it is still under way
@@ -69,10 +76,15 @@ func (v *View) foundingObstacle() (health.Cause, string) {
 	case r.Waiting != "":
 		return cause, printable.Escape(r.Waiting)
 	}
-	if obstacle := rules.Obstacle(v.State, v.Now()); obstacle != "" {
+	if obstacle := v.ownObstacle(); obstacle != "" {
 		return cause, v.Names.Of(v.State.Address()) + ": " + printable.Escape(obstacle)
 	}
 	return cause, "the instances are agreeing to bootstrap a new cluster"
+}
+
+// ownObstacle says why this instance would not agree to a new cluster, or returns "".
+func (v *View) ownObstacle() string {
+	return v.Explain.Founding(rules.DecideAgreement(v.State, v.Now()))
 }
 
 // joinObstacle says what an instance with Join waits for.

@@ -142,10 +142,10 @@ func (v *View) observation() *health.Instance {
 	switch {
 	case v.State.Pause.Isolated:
 		o.Withheld.Cause = health.BadList
-		o.Withheld.Text = errIsolated.Error() + ": " + v.State.ListProblem()
+		o.Withheld.Text = errIsolated.Error() + ": " + v.Explain.ListProblem()
 	case v.State.Pause.ResumedAt != 0:
 		o.Withheld.Cause = health.NoCluster
-		o.Withheld.Text = ErrPaused.Error() + ": " + cmp.Or(v.State.ListProblem(), "it is asking the listed addresses")
+		o.Withheld.Text = ErrPaused.Error() + ": " + cmp.Or(v.Explain.ListProblem(), "it is asking the listed addresses")
 	case v.hasLeader():
 		o.Leader = v.Names.Of(v.State.Leader())
 	default:
@@ -156,7 +156,7 @@ func (v *View) observation() *health.Instance {
 
 // listWarning says what a problem with the list means for a running cluster, or "".
 func (v *View) listWarning() string {
-	if problem := v.State.ListProblem(); problem != "" && v.hasLeader() {
+	if problem := v.Explain.ListProblem(); problem != "" && v.hasLeader() {
 		m := health.Parse(problem)
 		m.Details = "while this lasts, no instance can be added, and no lost cluster replaced"
 		return m.String()

@@ -33,7 +33,7 @@ func (v *View) Warnings() Warnings {
 	s := v.State
 	w := Warnings{
 		notReady:  v.WaitReason(),
-		resuming:  rules.ResumeObstacle(s, v.Now()),
+		resuming:  v.Explain.Resumption(rules.DecideResumption(s, v.Now())),
 		list:      v.listWarning(),
 		rival:     v.rivalWarning(),
 		clock:     v.ClockWarning(),
