@@ -42,7 +42,7 @@ func listOf(askedAt time.Duration, hosts ...int) *list.List {
 type row[Decision any] struct {
 	name   string
 	change func(in *instance) // how the case differs from the table's base; may be nil
-	want   Decision           // of a text, a part is enough
+	want   Decision
 }
 
 // check applies a rule to each row, and requires that the rule leaves the state as it is.
@@ -59,16 +59,34 @@ func check[Decision any](t *testing.T, base func(*instance), rule func(*instance
 				return in
 			}
 			in := build()
-			got := rule(in)
-			if text, _ := any(tt.want).(string); text != "" {
-				require.Contains(t, got, text)
-			} else {
-				require.Equal(t, tt.want, got)
-			}
-
+			require.Equal(t, tt.want, rule(in))
 			require.Equal(t, build().State, in.State)
 		})
 	}
+}
+
+// An outcome is the part of a verdict that a table compares.
+type outcome struct {
+	permits   bool
+	unmet     Reason
+	addresses []string // of the instances that the verdict is about
+}
+
+var permitted = outcome{permits: true}
+
+func unmet(reason Reason, hosts ...int) outcome {
+	return outcome{unmet: reason, addresses: addrs(hosts...)}
+}
+
+// outcomeOf returns the outcome of v, or of its cause.
+func outcomeOf(v Verdict) outcome {
+	switch {
+	case v.Cause != nil && !v.Permits():
+		return outcomeOf(*v.Cause)
+	case v.Report != nil:
+		return outcome{v.Permits(), v.Unmet, []string{v.Report.Address}}
+	}
+	return outcome{v.Permits(), v.Unmet, v.Addresses}
 }
 
 // An instance is the state of host 1, and the time.
@@ -90,12 +108,9 @@ func newInstance() *instance {
 	return in
 }
 
-func (in *instance) explainer() Explainer {
-	return Explainer{State: in.State, NameOf: report.Label{}.At}
-}
-
+// report returns the instance's report. The text of its obstacle is the name of the reason.
 func (in *instance) report() *report.Report {
-	return OwnReport(in.State, in.now, in.explainer().Founding)
+	return OwnReport(in.State, in.now, func(v Verdict) string { return string(v.Unmet) })
 }
 
 func (in *instance) wait(d time.Duration) {

@@ -2,7 +2,6 @@ package rules
 
 import (
 	"errors"
-	"fmt"
 	"syscall"
 	"testing"
 	"time"
@@ -13,29 +12,25 @@ import (
 )
 
 // waitsFor is the obstacle for an unlisted member at host n.
-func waitsFor(n int) string { return fmt.Sprintf("the replicas at [%s] are not listed", addr(n)) }
+func waitsFor(n int) outcome { return unmet(EveryVoterCounts, n) }
 
 func TestDecideFounding(t *testing.T) {
-	const notItsTurn = "not its turn"
-	host2IsSilent := fmt.Sprint("silent: ", addrs(2))
+	notItsTurn := unmet(FounderIsDue)
+	host2IsSilent := unmet(AllAnswer, 2)
 	twoIdleInstances := func(in *instance) {
 		in.settle(1, 2)
 		in.from(2)
 	}
-	describe := func(in *instance) string {
-		switch v, others := DecideFounding(in.State, in.now); {
-		case v.Permits():
-			return fmt.Sprint("propose to ", len(others), ": ", others[0].Address)
-		case v.Unmet == AllAnswer:
-			return fmt.Sprint("silent: ", v.Addresses)
-		case v.Unmet == FounderIsDue:
-			return notItsTurn
-		default:
-			return in.explainer().Founding(v)
+	rule := func(in *instance) outcome {
+		v, others := DecideFounding(in.State, in.now)
+		o := outcomeOf(v)
+		for _, r := range others {
+			o.addresses = append(o.addresses, r.Address)
 		}
+		return o
 	}
-	check(t, twoIdleInstances, describe, []row[string]{
-		{"all agree", nil, "propose to 1: " + addr(2)},
+	check(t, twoIdleInstances, rule, []row[outcome]{
+		{"all agree", nil, outcome{permits: true, addresses: addrs(2)}},
 		{"all_answer/it was never heard", func(in *instance) { clear(in.inbox) }, host2IsSilent},
 		{"all_answer/its report is too old", func(in *instance) {
 			in.deliver()
@@ -45,24 +40,24 @@ func TestDecideFounding(t *testing.T) {
 			in.deliver()
 			in.Peers[addr(2)].Err = syscall.ECONNREFUSED
 		}, host2IsSilent},
-		{"lists_agree", func(in *instance) { in.from(2).List = "another" }, "discovery lists differ"},
+		{"lists_agree", func(in *instance) { in.from(2).List = "another" }, unmet(ListsAgree, 2)},
 		{"shared_is_later", func(in *instance) {
 			own := addrs(1, 2, 3)
 			shared := &report.SharedAnswer{From: addr(2), Addresses: addrs(1, 2), Added: addrs(1), Removed: addrs(3)}
 			in.RecordAnswer(in.now, in.List.ChooseLatest(own, []*report.SharedAnswer{shared}, nil, nil), nil, in.now.Uptime)
-		}, fmt.Sprint("silent: ", addrs(3))},
-		{"reports_are_judged", func(in *instance) { in.from(2).Obstacle = waitsFor(3) }, waitsFor(3)},
-		{"the founder has an obstacle", func(in *instance) { in.Leaving = true }, "shutting down"},
-		{"a voter has only just become reachable", func(in *instance) { in.leads(2, clusterOf(1, 1, 2)).Replica.Quorum = false }, "1 of 1 voters respond"},
+		}, unmet(AllAnswer, 3)},
+		{"reports_are_judged", func(in *instance) { in.from(2).Obstacle = "any text" }, unmet(ReportsAreJudged, 2)},
+		{"the founder has an obstacle", func(in *instance) { in.Leaving = true }, unmet(NotLeaving)},
+		{"a voter has only just become reachable", func(in *instance) { in.leads(2, clusterOf(1, 1, 2)).Replica.Quorum = false }, unmet(VotersHadTime)},
 		{"the list is a sample", func(in *instance) {
 			for n := 3; n <= 6; n++ {
 				in.answer(1, n)
 			}
-		}, "keeps changing"},
+		}, unmet(ListIsNoSample)},
 		{"no instance can host a replica", func(in *instance) {
 			in.HostAfter = time.Hour
 			in.from(2).CannotFound = true
-		}, "cannot host a replica"},
+		}, unmet(FounderCanHost)},
 		{"all instances have Join", func(in *instance) {
 			in.Join = true
 			in.from(2).CannotFound = true
@@ -74,45 +69,64 @@ func TestDecideFounding(t *testing.T) {
 	})
 }
 
-func obstacleOf(in *instance) string {
-	return in.explainer().Founding(DecideAgreement(in.State, in.now))
-}
+func agreementOf(in *instance) outcome { return outcomeOf(DecideAgreement(in.State, in.now)) }
 
-func TestObstacle(t *testing.T) {
-	const mayHaveRestarted = "may have restarted"
-	check(t, func(in *instance) { in.settle(1, 2) }, obstacleOf, []row[string]{
-		{"nothing is wrong", nil, ""},
-		{"it is shutting down", func(in *instance) { in.Leaving = true }, "shutting down"},
-		{"it is proposing", func(in *instance) { in.Propose(in.now, proposedBy(1, 1)) }, "bootstrapping"},
-		{"it has just seen a quorum", func(in *instance) { in.follow(clusterOf(1, 1, 2)) }, "for a leader of its cluster"},
-		{"it has just given up its cluster", func(in *instance) { in.Abandon(in.now) }, ""},
-		{"its lookup fails", (*instance).failLookup, errLookup.Error()},
-		{"its list lacks it", func(in *instance) { in.settle(2) }, "is missing from the discovery list"},
-		{"its address is not its own", func(in *instance) { in.AddressErr = errors.New("a shared name") }, "a shared name"},
-		{"its list has not settled", func(in *instance) { in.answerFor(times.Settle-1, 1) }, "must stay the same"},
-		{"answerer_is_listed", func(in *instance) { in.from(3) }, addr(3) + " is running, but is missing"},
-		{"another deployment responds", func(in *instance) { in.message(3).ListsYou = false }, ""},
+func TestDecideAgreement(t *testing.T) {
+	check(t, func(in *instance) { in.settle(1, 2) }, agreementOf, []row[outcome]{
+		{"nothing is wrong", nil, permitted},
+		{"it is shutting down", func(in *instance) { in.Leaving = true }, unmet(NotLeaving)},
+		{"it is proposing", func(in *instance) { in.Propose(in.now, proposedBy(1, 1)) }, unmet(NotProposing)},
+		{"it has just seen a quorum", func(in *instance) { in.follow(clusterOf(1, 1, 2)) }, unmet(QuorumIsSilent)},
+		{"it has just given up its cluster", func(in *instance) { in.Abandon(in.now) }, permitted},
+		{"its lookup fails", (*instance).failLookup, unmet(ListNamesInstance)},
+		{"its list lacks it", func(in *instance) { in.settle(2) }, unmet(ListNamesInstance)},
+		{"its address is not its own", func(in *instance) { in.AddressErr = errors.New("a shared name") }, unmet(ListNamesInstance)},
+		{"its list has not settled", func(in *instance) { in.answerFor(times.Settle-1, 1) }, unmet(ListHasSettled)},
+		{"answerer_is_listed", func(in *instance) { in.from(3) }, unmet(AnswererIsListed, 3)},
+		{"another deployment responds", func(in *instance) { in.message(3).ListsYou = false }, permitted},
 
 		{"promise_binds", func(in *instance) {
 			in.promise(2, "first")
 			in.answerFor(timing.MaxAnswerAge-1, 1)
-		}, mayHaveRestarted},
+		}, unmet(PromiseBinds, 2)},
 		{"promise_binds/until no cache can lack the process", func(in *instance) {
 			in.promise(2, "first")
 			in.answerFor(timing.MaxAnswerAge, 1)
-		}, ""},
+		}, permitted},
 		{"promise_outlasts", func(in *instance) {
 			in.promise(3, "first")
 			in.Accept(in.now, proposedBy(1, 2))
 			in.settle(1, 2)
-		}, mayHaveRestarted},
+		}, unmet(PromiseBinds, 3)},
 		{"promise_is_to_process/and binds anew", func(in *instance) {
 			in.promise(3, "first")
 			in.answerFor(timing.MaxAnswerAge, 1)
 			in.promise(3, "second")
-		}, mayHaveRestarted},
-		{"the former process has promised", func(in *instance) { in.Recent.Add(addr(3), list.Recorded, 0) }, mayHaveRestarted},
-		{"a rival has fallen silent", func(in *instance) { in.Recent.Add(addr(3), list.OtherCluster, 0) }, mayHaveRestarted},
+		}, unmet(PromiseBinds, 3)},
+		{"the former process has promised", func(in *instance) { in.Recent.Add(addr(3), list.Recorded, 0) }, unmet(PromiseBinds, 3)},
+		{"a rival has fallen silent", func(in *instance) { in.Recent.Add(addr(3), list.OtherCluster, 0) }, unmet(PromiseBinds, 3)},
+	})
+}
+
+func TestProcessWithOtherCredentialsIsAnObstacle(t *testing.T) {
+	host3HasLeftTheList := func(in *instance) {
+		in.answer(1, 2, 3)
+		in.settle(1, 2)
+		in.PeerAt(addr(3)).HasOtherCredentials = true
+	}
+	check(t, host3HasLeftTheList, agreementOf, []row[outcome]{
+		{"it still refuses", nil, unmet(RefuserIsListed, 3)},
+		{"it is listed again", func(in *instance) { in.settle(1, 2, 3) }, permitted},
+		{"its address is forgotten", func(in *instance) { in.List.Forget(addr(3)) }, permitted},
+		{"a report has arrived, and then the process has ended", func(in *instance) {
+			in.from(3)
+			in.deliver()
+			in.wait(times.Unreachable)
+		}, permitted},
+		{"the instance knows a member", func(in *instance) {
+			in.follow(clusterOf(1, 1, 1, 2))
+			in.settle(1, 2)
+		}, permitted},
 	})
 }
 
@@ -127,8 +141,8 @@ func TestKnownMembersAreObstacles(t *testing.T) {
 		r.Sightings = map[uint64]report.Sighting{3: {List: listOf(1, hosts...).Digest}}
 		in.Learn(in.now, r)
 	}
-	check(t, hasJustJoined, obstacleOf, []row[string]{
-		{"all members are listed", func(in *instance) { in.settle(1, 2, 3) }, ""},
+	check(t, hasJustJoined, agreementOf, []row[outcome]{
+		{"all members are listed", func(in *instance) { in.settle(1, 2, 3) }, permitted},
 		{"every_voter_counts", func(in *instance) { in.settle(1, 2) }, waitsFor(3)},
 		{"every_voter_counts/even if only the log has it", func(in *instance) {
 			in.UpdateReplica(in.now, in.StartReplica(1), report.RaftState{Voters: clusterOf(1, 2, 1, 4).Voters()})
@@ -137,8 +151,8 @@ func TestKnownMembersAreObstacles(t *testing.T) {
 		{"the log of a non-voter may be far behind", func(in *instance) {
 			in.UpdateReplica(in.now, in.StartReplica(1), report.RaftState{Voters: clusterOf(1, 2, 4).Voters()})
 			in.settle(1, 2, 3)
-		}, ""},
-		{"answer_is_later", func(in *instance) { in.answerFor(timing.MaxAnswerAge, 1, 2) }, ""},
+		}, permitted},
+		{"answer_is_later", func(in *instance) { in.answerFor(timing.MaxAnswerAge, 1, 2) }, permitted},
 		{"answer_is_later/waiting makes it no later", func(in *instance) {
 			in.answerFor(timing.MaxAnswerAge-1, 1, 2)
 			in.wait(time.Hour)
@@ -163,7 +177,7 @@ func TestKnownMembersAreObstacles(t *testing.T) {
 		{"order_is_of_voter/its answer lacked the new address", func(in *instance) {
 			host3GotAnswer(in, 1, 2, 3)
 			in.settle(1, 2, 4)
-		}, ""},
+		}, permitted},
 		{"order_is_of_voter/only this instance's answer lacked it", func(in *instance) {
 			host3GotAnswer(in, 1, 2, 3, 4)
 			in.settle(1, 2, 4)
@@ -172,7 +186,7 @@ func TestKnownMembersAreObstacles(t *testing.T) {
 			in.wait(timing.ReportDelay)
 			host3GotAnswer(in, 1, 2, 3)
 			in.settle(1, 2, 4)
-		}, ""},
+		}, permitted},
 		{"age_is_of_voter/and counts from its restart", func(in *instance) {
 			in.wait(timing.ReportDelay + 1)
 			host3GotAnswer(in, 1, 2, 3)
@@ -185,7 +199,7 @@ func TestKnownMembersAreObstacles(t *testing.T) {
 		{"needs_no_sighting", func(in *instance) {
 			in.SetMembers(in.now, clusterOf(1, 2, 1, 4)) // no answer names host 4
 			in.answerFor(timing.MaxAnswerAge, 1)
-		}, ""},
+		}, permitted},
 		{"earlier_is_reported", func(in *instance) {
 			in.Accept(in.now, proposedBy(2, 2))
 			in.settle(1, 2)
@@ -194,7 +208,7 @@ func TestKnownMembersAreObstacles(t *testing.T) {
 			in.Accept(in.now, proposedBy(2, 2))
 			in.seeRunning(clusterOf(2, 1, 2))
 			in.settle(1, 2)
-		}, ""},
+		}, permitted},
 		{"earlier_is_reported/although an adopted cluster runs", func(in *instance) {
 			in.follow(clusterOf(2, 1, 2))
 			in.settle(1, 2)
@@ -207,8 +221,8 @@ func TestKnownMembersAreObstacles(t *testing.T) {
 	})
 }
 
-func TestRefusal(t *testing.T) {
-	const hasChanged = "has changed since its last report"
+func TestDecideAcceptance(t *testing.T) {
+	hasChanged := unmet(ReportIsCompared)
 	old := clusterOf(1, 1, 1, 2, 3)
 	wasJudged := func(in *instance) {
 		in.follow(old)
@@ -224,11 +238,10 @@ func TestRefusal(t *testing.T) {
 			in.settle(1, 2, 3)
 		}
 	}
-	check(t, wasJudged, func(in *instance) string {
-		return in.explainer().Founding(DecideAcceptance(in.State, in.now, in.proposal))
-	}, []row[string]{
-		{"nothing has changed", settled(func(in *instance) { in.Learn(in.now, voterReport(old, 2)) }), ""},
-		{"it has an obstacle now", func(in *instance) { in.Leaving = true }, "shutting down"},
+	rule := func(in *instance) outcome { return outcomeOf(DecideAcceptance(in.State, in.now, in.proposal)) }
+	check(t, wasJudged, rule, []row[outcome]{
+		{"nothing has changed", settled(func(in *instance) { in.Learn(in.now, voterReport(old, 2)) }), permitted},
+		{"it has an obstacle now", func(in *instance) { in.Leaving = true }, unmet(NotLeaving)},
 		{"the proposal has no cluster", func(in *instance) { in.proposal.Cluster = nil }, hasChanged},
 		{"report_is_compared/process", func(in *instance) { in.proposal.Instance = "its predecessor" }, hasChanged},
 		{"report_is_compared/list", settled(func(in *instance) { in.answer(1, 2) }), hasChanged},

@@ -5,7 +5,20 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/require"
 )
+
+func TestReportHasAnObstacleWhateverItsText(t *testing.T) {
+	in := newInstance()
+	in.settle(1, 2)
+	require.Empty(t, in.report().Obstacle)
+
+	in.Leaving = true
+	require.Equal(t, string(NotLeaving), in.report().Obstacle)
+	noText := func(Verdict) string { return "" }
+	require.NotEmpty(t, OwnReport(in.State, in.now, noText).Obstacle)
+}
 
 func TestReportShowsAnUnusableList(t *testing.T) {
 	isUnlisted := func(in *instance) bool { return in.report().Unlisted }

@@ -11,8 +11,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 )
 
-const noProof = "a new cluster may have replaced the old one"
-
 var recorded = clusterOf(1, 5, 1, 2, 3)
 
 // findRecord gives the instance the replica of a former process, whose list was hosts 1 to 3.
@@ -26,50 +24,61 @@ func (in *instance) findRecord(gap time.Duration) {
 	})
 }
 
-func resumeObstacleOf(in *instance) string {
-	return in.explainer().Resumption(DecideResumption(in.State, in.now))
+// resumptionBy returns the rule of a table about one proof. Where all proofs fail, the outcome is that of the given proof.
+func resumptionBy(prove func(*state.State, state.Time, *state.Resumption) Verdict) func(*instance) outcome {
+	return func(in *instance) outcome {
+		v := DecideResumption(in.State, in.now)
+		if v.Unmet == NeverRunsTwice {
+			byProof := prove(in.State, in.now, in.Resumption())
+			byProof.permits = false // only DecideResumption permits the step
+			return outcomeOf(byProof)
+		}
+		return outcomeOf(v)
+	}
 }
 
 func TestProofByAWitness(t *testing.T) {
 	const gap = 7 * time.Minute
 	const gapWithDrift = 8 * time.Minute
+	noWitness := unmet(WitnessIsOlder)
 	host2IsAWitness := func(in *instance) {
 		in.findRecord(gap)
 		in.answer(1, 2, 3)
 		in.from(2).Cluster = recorded
 		in.message(2).Promise = &report.Promise{Instance: in.ID, Following: gapWithDrift + 1}
 	}
-	check(t, host2IsAWitness, resumeObstacleOf, []row[string]{
-		{"one witness is enough", nil, ""},
-		{"the witness leads the cluster", func(in *instance) { in.leads(2, recorded) }, ""},
-		{"witness_is_older", func(in *instance) { in.message(2).Promise.Following = gapWithDrift }, noProof},
-		{"witness_is_older/by the wall clock too", func(in *instance) { in.now.Wall = in.now.Wall.Add(time.Second) }, noProof},
-		{"witness_is_older/by the lease clock too", func(in *instance) { in.now.Lease += time.Second }, noProof},
+	check(t, host2IsAWitness, resumptionBy(proveByWitness), []row[outcome]{
+		{"one witness is enough", nil, permitted},
+		{"the witness leads the cluster", func(in *instance) { in.leads(2, recorded) }, permitted},
+		{"witness_is_older", func(in *instance) { in.message(2).Promise.Following = gapWithDrift }, noWitness},
+		{"witness_is_older/by the wall clock too", func(in *instance) { in.now.Wall = in.now.Wall.Add(time.Second) }, noWitness},
+		{"witness_is_older/by the lease clock too", func(in *instance) { in.now.Lease += time.Second }, noWitness},
 		{"quorum_is_no_proof", func(in *instance) {
 			in.leads(2, recorded)
 			in.message(2).Promise.Following = time.Minute
-		}, noProof},
-		{"promise_is_to_process", func(in *instance) { in.message(2).Promise.Instance = "its predecessor" }, noProof},
+		}, noWitness},
+		{"promise_is_to_process", func(in *instance) { in.message(2).Promise.Instance = "its predecessor" }, noWitness},
 		{"promise_is_to_listed", func(in *instance) {
 			in.answer(2)
 			witness := newInstance()
 			witness.MakePromise(witness.now, in.report())
 			in.message(2).Promise.Instance = witness.PeerAt(addr(1)).PromisedTo
 			in.answer(1, 2)
-		}, noProof},
+		}, noWitness},
 		{"the witness's latest message has no promise", func(in *instance) {
 			in.deliver()
 			in.from(2).Cluster = recorded
-		}, noProof},
-		{"the witness is unlisted", func(in *instance) { in.answer(1, 3) }, noProof},
-		{"the witness follows another cluster", func(in *instance) { in.from(2).Cluster = proposedBy(2, 2) }, noProof},
+		}, noWitness},
+		{"the witness is unlisted", func(in *instance) { in.answer(1, 3) }, noWitness},
+		{"the witness follows another cluster", func(in *instance) { in.from(2).Cluster = proposedBy(2, 2) }, noWitness},
 
 		// These obstacles come before any proof.
-		{"the instance is shutting down", func(in *instance) { in.Leaving = true }, "shutting down"},
-		{"its lookup fails", (*instance).failLookup, errLookup.Error()},
-		{"it was paused", func(in *instance) { in.Pause.ServesUntil = in.now.Lease }, "was paused"},
-		{"another listed cluster runs", func(in *instance) { in.leads(3, clusterOf(2, 1, 3)) }, "another cluster is running"},
-		{"an unlisted cluster runs", func(in *instance) { in.leads(9, clusterOf(2, 1, 9)) }, ""},
+		{"it has given the replica up", (*instance).GiveUpResuming, unmet(IsResuming)},
+		{"the instance is shutting down", func(in *instance) { in.Leaving = true }, unmet(NotLeaving)},
+		{"its lookup fails", (*instance).failLookup, unmet(ListNamesInstance)},
+		{"it was paused", func(in *instance) { in.Pause.ServesUntil = in.now.Lease }, unmet(NotPaused)},
+		{"another listed cluster runs", func(in *instance) { in.leads(3, clusterOf(2, 1, 3)) }, unmet(NoListedRival, 3)},
+		{"an unlisted cluster runs", func(in *instance) { in.leads(9, clusterOf(2, 1, 9)) }, permitted},
 	})
 }
 
@@ -86,26 +95,26 @@ func TestProofByAShortGap(t *testing.T) {
 			in.Sightings.AddRecorded(list.Member{Cluster: recorded, ID: 4, Address: addr(4), MayFound: mayFound})
 		}
 	}
-	check(t, allHavePromised, resumeObstacleOf, []row[string]{
-		{"the gap is just short enough", func(in *instance) { in.wait(times.ShortGap - 1) }, ""},
-		{"record_is_young", func(in *instance) { in.wait(times.ShortGap) }, noProof},
-		{"all_promise/an instance is silent", func(in *instance) { delete(in.inbox, 3) }, noProof},
-		{"all_promise/a report is no promise", func(in *instance) { in.message(3).Promise = nil }, noProof},
-		{"no_other_cluster", func(in *instance) { in.from(3).Cluster = proposedBy(2, 3) }, noProof},
-		{"lists_agree", func(in *instance) { in.from(3).List = "another" }, noProof},
-		{"members_are_gone/for the other instances", func(in *instance) { in.message(3).Promise.ListIsComplete = false }, noProof},
-		{"members_are_gone/for this instance", hiddenMember(false /* join */, false /* mayFound */), noProof},
-		{"members_are_gone/with Join", hiddenMember(true /* join */, true /* mayFound */), noProof},
-		{"the hidden member has Join too", hiddenMember(true /* join */, false /* mayFound */), ""},
-		{"members_are_gone/it has made a promise", func(in *instance) { in.promise(4, "restarted") }, noProof},
-		{"the former process has made that promise", func(in *instance) { in.Recent.Add(addr(4), list.Recorded, 0) }, ""},
-		{"a hidden process hosts another cluster", func(in *instance) { in.Recent.Add(addr(4), list.OtherCluster, 0) }, ""},
-		{"a new list may be a sample", func(in *instance) { in.Resumption().List = "another" }, noProof},
+	check(t, allHavePromised, resumptionBy(proveByShortGap), []row[outcome]{
+		{"the gap is just short enough", func(in *instance) { in.wait(times.ShortGap - 1) }, permitted},
+		{"record_is_young", func(in *instance) { in.wait(times.ShortGap) }, unmet(RecordIsYoung)},
+		{"all_promise/an instance is silent", func(in *instance) { delete(in.inbox, 3) }, unmet(AllPromise)},
+		{"all_promise/a report is no promise", func(in *instance) { in.message(3).Promise = nil }, unmet(AllPromise)},
+		{"no_other_cluster", func(in *instance) { in.from(3).Cluster = proposedBy(2, 3) }, unmet(NoOtherCluster, 3)},
+		{"lists_agree", func(in *instance) { in.from(3).List = "another" }, unmet(ListsAgree, 3)},
+		{"members_are_gone/for the other instances", func(in *instance) { in.message(3).Promise.ListIsComplete = false }, unmet(MembersAreGone)},
+		{"members_are_gone/for this instance", hiddenMember(false /* join */, false /* mayFound */), unmet(MembersAreGone)},
+		{"members_are_gone/with Join", hiddenMember(true /* join */, true /* mayFound */), unmet(MembersAreGone)},
+		{"the hidden member has Join too", hiddenMember(true /* join */, false /* mayFound */), permitted},
+		{"members_are_gone/it has made a promise", func(in *instance) { in.promise(4, "restarted") }, unmet(MembersAreGone)},
+		{"the former process has made that promise", func(in *instance) { in.Recent.Add(addr(4), list.Recorded, 0) }, permitted},
+		{"a hidden process hosts another cluster", func(in *instance) { in.Recent.Add(addr(4), list.OtherCluster, 0) }, permitted},
+		{"a new list may be a sample", func(in *instance) { in.Resumption().List = "another" }, unmet(ListHasSettled)},
 		{"a new list has settled", func(in *instance) {
 			in.Resumption().List = "another"
 			in.answerFor(times.Unit, 1, 2, 3)
-		}, ""},
-		{"a backup is to be restored", func(in *instance) { in.HasBackup = true }, noProof},
+		}, permitted},
+		{"a backup is to be restored", func(in *instance) { in.HasBackup = true }, unmet(NoBackupWaits)},
 	})
 }
 

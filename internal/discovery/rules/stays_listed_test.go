@@ -25,10 +25,10 @@ func (in *instance) inherit(listedFor time.Duration) {
 }
 
 func TestProofByStaysListed(t *testing.T) {
-	const noListing = "nothing shows that the address stayed listed"
-	check(t, hasTheOption, resumeObstacleOf, []row[string]{
-		{"it needs no witness", func(in *instance) { in.inherit(timing.MaxAnswerAge) }, ""},
-		{"listed_in_caches", func(in *instance) { in.inherit(timing.MaxAnswerAge - 1) }, "a cached answer may have lacked it"},
+	noListing := unmet(SandboxIsOfReplica)
+	check(t, hasTheOption, resumptionBy(proveByStaysListed), []row[outcome]{
+		{"it needs no witness", func(in *instance) { in.inherit(timing.MaxAnswerAge) }, permitted},
+		{"listed_in_caches", func(in *instance) { in.inherit(timing.MaxAnswerAge - 1) }, unmet(ListedInCaches)},
 		{"sandbox_is_same", func(in *instance) {
 			in.NetNamespace++
 			in.inherit(time.Hour)
@@ -36,12 +36,12 @@ func TestProofByStaysListed(t *testing.T) {
 		{"sandbox_is_same/and known", func(in *instance) {
 			in.NetNamespace = 0
 			in.inherit(time.Hour)
-		}, UnknownNamespace},
+		}, unmet(SandboxIsSame)},
 		{"sandbox_is_of_replica", func(in *instance) { in.inherit(-time.Minute) }, noListing}, // a process in the gap began the listing
 		{"all_declare/this process", func(in *instance) {
 			in.StaysListed = false
 			in.inherit(time.Hour)
-		}, "StaysListed is not set"},
+		}, unmet(AllDeclare)},
 		{"all_declare/the former process", func(in *instance) {
 			in.InheritListing(nil)
 			in.answer(1)
@@ -58,23 +58,23 @@ func TestSignsAgainstStaysListed(t *testing.T) {
 		hasTheOption(in)
 		in.inherit(time.Hour)
 	}
-	check(t, hasTheProof, resumeObstacleOf, []row[string]{
+	check(t, hasTheProof, resumptionBy(proveByStaysListed), []row[outcome]{
 		{"an answer has lacked it", func(in *instance) {
 			in.answer(2)
 			in.answer(1, 2)
-		}, "nothing shows"},
-		{"it has a backup", func(in *instance) { in.HasBackup = true }, "Options.Restore"},
-		{"another instance has a backup", func(in *instance) { in.from(2).WantsRestore = true }, "Options.Restore"},
-		{"an instance follows another cluster", func(in *instance) { in.from(2).Cluster = proposedBy(2, 2) }, "knows another cluster"},
-		{"an instance resumes another cluster", func(in *instance) { in.from(2).Recorded = "another" }, "knows another cluster"},
-		{"an instance resumes the same cluster", func(in *instance) { in.from(2).Recorded = recorded.ID }, ""},
-		{"an instance knows no cluster", func(in *instance) { in.from(2) }, ""},
+		}, unmet(SandboxIsOfReplica)},
+		{"it has a backup", func(in *instance) { in.HasBackup = true }, unmet(NoBackupWaits)},
+		{"another instance has a backup", func(in *instance) { in.from(2).WantsRestore = true }, unmet(NoBackupWaits)},
+		{"an instance follows another cluster", func(in *instance) { in.from(2).Cluster = proposedBy(2, 2) }, unmet(NoOtherCluster, 2)},
+		{"an instance resumes another cluster", func(in *instance) { in.from(2).Recorded = "another" }, unmet(NoOtherCluster, 2)},
+		{"an instance resumes the same cluster", func(in *instance) { in.from(2).Recorded = recorded.ID }, permitted},
+		{"an instance knows no cluster", func(in *instance) { in.from(2) }, permitted},
 		{"unlisted instances do not count", func(in *instance) {
 			in.from(9).WantsRestore = true
 			in.from(9).Recorded = "another"
-		}, ""},
-		{"an address was not tried", func(in *instance) { in.answerFor(times.Response-1, 1, 3) }, "no time to answer"},
-		{"the first exchange is under way", func(in *instance) { in.PeerAt(addr(2)).TriedAt = 0 }, "no time to answer"},
-		{"a dead machine has had its time", func(in *instance) { in.answerFor(times.Response, 1, 3) }, ""},
+		}, permitted},
+		{"an address was not tried", func(in *instance) { in.answerFor(times.Response-1, 1, 3) }, unmet(OthersHadTime)},
+		{"the first exchange is under way", func(in *instance) { in.PeerAt(addr(2)).TriedAt = 0 }, unmet(OthersHadTime)},
+		{"a dead machine has had its time", func(in *instance) { in.answerFor(times.Response, 1, 3) }, permitted},
 	})
 }

@@ -1,0 +1,100 @@
+package rules
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
+)
+
+// newExplainer returns the explainer of app-1, which has got no answer. Host 2 is app-z, and host 3 is app-a.
+func newExplainer() Explainer {
+	s := state.New(state.Config{Groups: 1, Times: timing.Times{AnswerAge: 30 * time.Second, Settle: 2 * time.Second, Stuck: time.Minute}})
+	s.Label.Host = "app-1"
+	s.SetAddress(state.Time{}, addr(1))
+	hosts := map[string]string{addr(2): "app-z", addr(3): "app-a"}
+	return Explainer{State: s, NameOf: func(address string) string { return report.Label{Host: hosts[address]}.At(address) }}
+}
+
+const (
+	ownName   = "app-1 (198.19.0.1:7000)"
+	otherName = "app-z (198.19.0.2:7000)"
+)
+
+var otherReport = &report.Report{Label: report.Label{Host: "app-z"}, Address: addr(2), Groups: 4, ListSize: 3, Obstacle: "two\nlines"}
+
+func TestTextOfAFounding(t *testing.T) {
+	e := newExplainer()
+	e.State.RecordAnswer(state.Time{}, addrs(1, 4), nil, time.Second)
+	e.State.HostErr = errors.New("no space")
+	for _, tt := range []struct {
+		verdict Verdict
+		want    string
+	}{
+		{Verdict{}, `the condition "" is not met`},
+		{Verdict{Unmet: AllAccept}, `the condition "all_accept" is not met`},
+		{Verdict{Unmet: FounderCanHost}, ownName + " cannot host a replica: no space. Next step: " + health.DirAdvice},
+		{Verdict{Unmet: FounderAgrees, Cause: &Verdict{Unmet: NotLeaving}}, ownName + ": it is shutting down"},
+		{Verdict{Unmet: ReportsAreJudged, Report: otherReport}, otherName + `: two\nlines`},
+		{Verdict{Unmet: GroupsAgree, Report: otherReport}, "Options.Groups is 1 at " + ownName + " and 4 at " + otherName + ": it must be the same"},
+		{Verdict{Unmet: ListsAgree, Report: otherReport}, "the discovery lists differ: " + ownName + " has 2 addresses, and " + otherName + " has 3"},
+		{Verdict{Unmet: VotersHadTime, Responding: 2, Voters: 3}, "2 of 3 voters respond, but have no leader. Next step: Wait: they have 1m0s"},
+		{Verdict{Unmet: NotProposing}, "it is bootstrapping a new cluster"},
+		{Verdict{Unmet: QuorumIsSilent}, "it is waiting up to 2s for a leader of its cluster"},
+		{Verdict{Unmet: ListIsNoSample}, "the discovery list keeps changing"},
+		{Verdict{Unmet: ListHasSettled}, "Wait: the list must stay the same for 2s"},
+		{Verdict{Unmet: AnswererIsListed, Report: otherReport}, otherName + " is running, but is missing from the discovery list"},
+		{Verdict{Unmet: RefuserIsListed, Addresses: addrs(2)}, otherName + " is running with other credentials"},
+		{Verdict{Unmet: PromiseBinds, Addresses: addrs(2, 3)}, otherName + " is not listed, but may have restarted"},
+		{Verdict{Unmet: EveryVoterCounts, Addresses: addrs(2, 3)}, "the replicas at [app-a (198.19.0.3:7000) " + otherName + "] are not listed"},
+		{Verdict{Unmet: ReportIsCompared}, "it has changed since its last report"},
+	} {
+		require.Contains(t, e.Founding(tt.verdict), tt.want)
+	}
+}
+
+func TestTextOfAResumption(t *testing.T) {
+	e := newExplainer()
+	noProof := func(cause Reason) Verdict {
+		return Verdict{Unmet: NeverRunsTwice, Cause: &Verdict{Unmet: cause, Report: otherReport}}
+	}
+	for _, tt := range []struct {
+		verdict Verdict
+		want    string
+	}{
+		{Verdict{Unmet: NotLeaving}, "the instance is shutting down"},
+		{Verdict{Unmet: ListNamesInstance}, "Discover has not returned yet"},
+		{Verdict{Unmet: NotPaused}, "the process has just started, or was paused"},
+		{Verdict{Unmet: NoListedRival, Report: otherReport}, "another cluster is running at " + otherName},
+		{noProof(AllDeclare), "a new cluster may have replaced the old one. Details: Options.StaysListed is not set"},
+		{noProof(SandboxIsSame), "the kernel does not identify network namespaces"},
+		{noProof(SandboxIsOfReplica), "nothing shows that the address stayed listed"},
+		{noProof(ListedInCaches), "listed for less than 30s, so a cached answer may have lacked it"},
+		{noProof(NoBackupWaits), "an instance has Options.Restore"},
+		{noProof(NoOtherCluster), otherName + " knows another cluster"},
+		{noProof(OthersHadTime), "the other instances have had no time to answer"},
+	} {
+		require.Contains(t, e.Resumption(tt.verdict), tt.want)
+	}
+	require.Empty(t, e.Resumption(Verdict{Unmet: IsResuming}))
+}
+
+func TestTextOfAListProblem(t *testing.T) {
+	e := newExplainer()
+	s := e.State
+	text := func() string { return e.Founding(Verdict{Unmet: ListNamesInstance}) }
+	s.RecordAnswer(state.Time{}, addrs(1), nil, time.Second)
+	require.Empty(t, e.ListProblem())
+	s.RecordAnswer(state.Time{}, addrs(2), nil, time.Second)
+	require.Contains(t, text(), "198.19.0.1:7000 is missing from the discovery list [198.19.0.2:7000]")
+	s.AddressErr = errors.New("a shared name")
+	require.Equal(t, "a shared name", text())
+	s.RecordAnswer(state.Time{}, nil, errors.New("no\nname server"), time.Second)
+	require.Equal(t, `no\nname server`, text())
+}
