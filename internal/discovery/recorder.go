@@ -58,7 +58,7 @@ func (in *Instance) loadRecord(address string) {
 		wasShutDown := in.formerRecord != nil && in.formerRecord.Age == 0
 		in.view.LogNotResuming(refusal, wasShutDown)
 	case e.StaysListed && e.NetNamespace == 0:
-		in.Log.Warn(rules.UnknownNamespace)
+		in.Log.Warn(status.UnknownNamespace)
 	}
 	if r == nil {
 		return

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
-	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -33,7 +32,7 @@ type Config struct {
 // A View is the operator's view of one instance. The mutex that guards the state also guards the view.
 type View struct {
 	Config
-	Explain rules.Explainer
+	Explain Explainer
 
 	waiting    string // see report.Report
 	logsOutage bool   // the last result of AssessClient was an outage, which the client logs
@@ -42,7 +41,7 @@ type View struct {
 
 // NewView returns the view of an instance that has just started.
 func NewView(cfg Config) *View {
-	return &View{Config: cfg, Explain: rules.Explainer{State: cfg.State, NameOf: cfg.Names.Of}}
+	return &View{Config: cfg, Explain: Explainer{State: cfg.State, NameOf: cfg.Names.Of}}
 }
 
 func (v *View) hasLeader() bool { return v.State.HasLeader(v.Now()) }

@@ -68,7 +68,7 @@ var mayImport = map[string][]string{
 	"internal/discovery/dir":      {"internal/discovery/timing", "internal/engine/datadir", "internal/pkg/errs", "internal/discovery/record"},
 	"internal/discovery/list":     {"internal/discovery/report", "internal/discovery/timing"},
 	"internal/discovery/state":    {"fencing", "internal/discovery/list", "internal/discovery/report", "internal/discovery/timing", "internal/pkg/errs", "internal/pkg/limits", "internal/discovery/record"},
-	"internal/discovery/rules":    {"internal/cluster/health", "internal/discovery/...", "internal/state/wire", "internal/pkg/printable", "internal/pkg/limits"},
+	"internal/discovery/rules":    {"internal/discovery/list", "internal/discovery/record", "internal/discovery/report", "internal/discovery/state", "internal/discovery/timing", "internal/state/wire", "internal/pkg/limits"},
 	"internal/discovery/status":   role("internal/cluster/health", "internal/discovery/...", "internal/engine/peer", "internal/engine/raft", "internal/engine/replica"),
 	"internal/forward":            role("internal/discovery/timing", "internal/engine/peer", "internal/link", "internal/session", "internal/discovery/exchange"),
 	"internal/discovery":          role("internal/discovery/...", "internal/forward", "internal/cluster/backup", "internal/cluster/health", "internal/cluster/members", "internal/engine/...", "internal/link"),

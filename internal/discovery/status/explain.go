@@ -1,4 +1,4 @@
-package rules
+package status
 
 import (
 	"cmp"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
+	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
@@ -23,49 +24,49 @@ type Explainer struct {
 }
 
 // Founding says why the instance does not propose, agree to or accept a new cluster. It returns "" only if v permits that.
-func (e Explainer) Founding(v Verdict) string {
+func (e Explainer) Founding(v rules.Verdict) string {
 	s := e.State
 	ownName := s.Label.At(s.Address())
 	switch v.Unmet {
-	case FounderCanHost:
+	case rules.FounderCanHost:
 		return health.Advise(fmt.Sprintf("%s cannot host a replica: %v", ownName, s.HostErr), health.DirAdvice)
-	case FounderAgrees:
+	case rules.FounderAgrees:
 		return ownName + ": " + printable.Escape(e.Founding(*v.Cause))
-	case ReportsAreJudged:
+	case rules.ReportsAreJudged:
 		return v.Report.Name() + ": " + printable.Escape(v.Report.Obstacle)
-	case GroupsAgree:
+	case rules.GroupsAgree:
 		return fmt.Sprintf("Options.Groups is %d at %s and %d at %s: it must be the same", s.Groups, ownName, v.Report.Groups, v.Report.Name())
-	case ListsAgree:
+	case rules.ListsAgree:
 		problem := fmt.Sprintf("the discovery lists differ: %s has %d addresses, and %s has %d", ownName, len(s.List.Addresses), v.Report.Name(), v.Report.ListSize)
 		return health.Advise(problem, health.ListAdvice)
-	case VotersHadTime:
+	case rules.VotersHadTime:
 		return health.Advise(fmt.Sprintf("%d of %d voters respond, but have no leader", v.Responding, v.Voters),
 			fmt.Sprintf("Wait: they have %v to elect a leader, and then the instances bootstrap a new cluster", s.Times.Stuck))
-	case NotLeaving:
+	case rules.NotLeaving:
 		return "it is shutting down"
-	case NotProposing:
+	case rules.NotProposing:
 		return "it is bootstrapping a new cluster"
-	case QuorumIsSilent:
+	case rules.QuorumIsSilent:
 		return fmt.Sprintf("it is waiting up to %v for a leader of its cluster", s.Times.Settle)
-	case ListNamesInstance:
+	case rules.ListNamesInstance:
 		return e.ListProblem()
-	case ListIsNoSample:
+	case rules.ListIsNoSample:
 		return health.Advise("the discovery list keeps changing", "Check that each lookup returns all instances, not a sample")
-	case ListHasSettled:
+	case rules.ListHasSettled:
 		return health.Advise("the discovery list is new or has just changed", fmt.Sprintf("Wait: the list must stay the same for %v", s.Times.Settle))
-	case AnswererIsListed:
+	case rules.AnswererIsListed:
 		return health.Advise(v.Report.Name()+" is running, but is missing from the discovery list",
 			health.ListAdvice+". If that instance belongs to another deployment, give each deployment its own Options.Cluster")
-	case RefuserIsListed:
+	case rules.RefuserIsListed:
 		return health.Advise(e.NameOf(v.Addresses[0])+" is running with other credentials, and has left the discovery list",
 			"If that process belongs to this deployment, correct the secret and the list. Otherwise restart this instance")
-	case PromiseBinds:
+	case rules.PromiseBinds:
 		return health.Advise(e.NameOf(v.Addresses[0])+" is not listed, but may have restarted since DNS cached the discovery list",
 			fmt.Sprintf("Wait up to %v for the cached list to expire", s.List.AnswerAge()))
-	case EveryVoterCounts:
+	case rules.EveryVoterCounts:
 		return health.Advise(fmt.Sprintf("the replicas at %s are not listed, but may be newer than a cached answer from DNS", e.names(v.Addresses)),
 			fmt.Sprintf("Wait up to %v for the cached discovery list to expire", s.List.AnswerAge()))
-	case ReportIsCompared:
+	case rules.ReportIsCompared:
 		return "it has changed since its last report"
 	}
 	return explainOther(v)
@@ -73,44 +74,44 @@ func (e Explainer) Founding(v Verdict) string {
 
 // Resumption says why the instance does not reopen the recorded replica. It returns "" if v permits that, or there is no
 // such replica.
-func (e Explainer) Resumption(v Verdict) string {
+func (e Explainer) Resumption(v rules.Verdict) string {
 	switch v.Unmet {
-	case IsResuming:
+	case rules.IsResuming:
 		return ""
-	case NotLeaving:
+	case rules.NotLeaving:
 		return "the instance is shutting down"
-	case ListNamesInstance:
+	case rules.ListNamesInstance:
 		return e.ListProblem()
-	case NotPaused:
+	case rules.NotPaused:
 		return "the process has just started, or was paused"
-	case NoListedRival:
+	case rules.NoListedRival:
 		return "another cluster is running at " + v.Report.Name()
-	case NeverRunsTwice:
+	case rules.NeverRunsTwice:
 		return health.Message{
 			Problem: "no instance that has run throughout the restart responds, so a new cluster may have replaced the old one",
 			Details: e.Resumption(*v.Cause),
 		}.String()
-	case AllDeclare:
+	case rules.AllDeclare:
 		return "Options.StaysListed is not set"
-	case SandboxIsSame:
+	case rules.SandboxIsSame:
 		return UnknownNamespace
-	case SandboxIsOfReplica:
+	case rules.SandboxIsOfReplica:
 		return "Options.StaysListed does not apply: nothing shows that the address stayed listed. That is normal after Shutdown, " +
 			"and at the first restart with the option. Otherwise check that the discovery list keeps the address of a crashed process"
-	case ListedInCaches:
+	case rules.ListedInCaches:
 		return fmt.Sprintf("Options.StaysListed does not apply: the instance had been listed for less than %v, so a cached answer may have lacked it", e.State.List.AnswerAge())
-	case NoBackupWaits:
+	case rules.NoBackupWaits:
 		return "an instance has Options.Restore"
-	case NoOtherCluster:
+	case rules.NoOtherCluster:
 		return v.Report.Name() + " knows another cluster"
-	case OthersHadTime:
+	case rules.OthersHadTime:
 		return "the other instances have had no time to answer"
 	}
 	return explainOther(v)
 }
 
 // explainOther covers the verdicts that have no text of their own.
-func explainOther(v Verdict) string {
+func explainOther(v rules.Verdict) string {
 	if v.Permits() {
 		return ""
 	}
