@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/quorumlock/quorumlock/internal/discovery/timing"
+	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 )
 
 // eraseRecord keeps later processes from resuming a replica that the instance has given up for a founding, or that it has
@@ -19,20 +19,22 @@ func (in *Instance) eraseRecord() error {
 	orphansErr := in.eraseOrphanRecords()
 	openErr := w.file.OpenUnread(in.dir)
 	eraseErr := w.file.Erase()
-	err := errors.Join(orphansErr, openErr, eraseErr)
-	if err == nil {
+	ownErr := errors.Join(openErr, eraseErr)
+	if ownErr == nil {
 		w.replica = nil
 		w.isResuming = false
-		return nil
 	}
 
-	// A list that is later than the record names every witness, and they accept too.
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	listAge := in.Uptime() - in.state.List.AskedAt
-	mayHaveWitness := w.replica != nil && in.LeaseClock()-w.replica.LeaseClock-listAge < timing.WitnessesListed
-	if mayHaveWitness || in.cfg.Engine.StaysListed || w.hasFormerListing {
-		return fmt.Errorf("its former replica could still be resumed, so repair its directory or replace the instance: %w", err)
+	erasure := rules.Erasure{
+		OwnIsErased:      ownErr == nil,
+		OrphansAreErased: orphansErr == nil,
+		Replica:          w.replica,
+		HasFormerListing: w.hasFormerListing,
+	}
+	if !rules.DecideErasure(in.state, in.now(), erasure).Permits() {
+		return fmt.Errorf("its former replica could still be resumed, so repair its directory or replace the instance: %w", errors.Join(orphansErr, ownErr))
 	}
 	return nil
 }
@@ -42,8 +44,5 @@ func (in *Instance) eraseOrphanRecords() error {
 	in.mu.Lock()
 	address := in.state.Address()
 	in.mu.Unlock()
-	if err := in.dir.EraseOrphanRecords(in.owner(address), in.cfg.Engine.NetNamespace); err != nil && in.cfg.Engine.StaysListed {
-		return err
-	}
-	return nil
+	return in.dir.EraseOrphanRecords(in.owner(address), in.cfg.Engine.NetNamespace)
 }

@@ -2,6 +2,7 @@ package discovery
 
 import (
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"testing"
@@ -22,7 +23,7 @@ import (
 // tables in package rules test the decisions alone. These subtests show that an instance also acts on the decisions.
 
 // rulesWithoutTable are not decided in package rules. They say what a directory must contain, or whom a leader invites.
-var rulesWithoutTable = []string{"accepting_erases", "never_runs_twice", "copy_is_refused", "boot_is_same", "unread_is_erased", "member_is_listed"}
+var rulesWithoutTable = []string{"never_runs_twice", "copy_is_refused", "boot_is_same", "member_is_listed"}
 
 func TestEachRuleOfTheModelHasATest(t *testing.T) {
 	read := func(files ...string) (text string) {
@@ -33,7 +34,9 @@ func TestEachRuleOfTheModelHasATest(t *testing.T) {
 		}
 		return text
 	}
-	tables := read("rules/founding_test.go", "rules/resume_test.go", "rules/stays_listed_test.go")
+	tableFiles, err := filepath.Glob("rules/*_test.go")
+	require.NoError(t, err)
+	tables := read(tableFiles...)
 	for name, file := range map[string]string{"founding": "rules_test.go", "resumption": "resume_test.go"} {
 		model := read("../testing/spin/testdata/" + name + ".pml")
 		tests := read(file)

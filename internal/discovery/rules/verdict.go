@@ -51,6 +51,14 @@ const (
 	PromiseBinds Reason = "promise_binds"
 )
 
+// The conditions for an acceptance after the attempt to erase the records. They are part of rule 4, and rules of resumption.pml.
+const (
+	// AcceptingErases demands that no record is left by which a witness could let the replica resume.
+	AcceptingErases Reason = "accepting_erases"
+	// UnreadIsErased demands that no record is left that is a proof by StaysListed, whether or not this process has read it.
+	UnreadIsErased Reason = "unread_is_erased"
+)
+
 // The conditions for reopening a replica. They are rule 5, and the rules of resumption.pml.
 const (
 	// NeverRunsTwice, from founding.pml, demands one of the three proofs. Cause says why StaysListed is no proof.
