@@ -23,7 +23,7 @@ import (
 // tables in package rules test the decisions alone. These subtests show that an instance also acts on the decisions.
 
 // rulesWithoutTable are not decided in package rules. They say what a directory must contain, or whom a leader invites.
-var rulesWithoutTable = []string{"never_runs_twice", "copy_is_refused", "boot_is_same", "member_is_listed"}
+var rulesWithoutTable = []string{"never_runs_twice", "member_is_listed"}
 
 func TestEachRuleOfTheModelHasATest(t *testing.T) {
 	read := func(files ...string) (text string) {

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/record"
+	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 )
@@ -21,12 +22,9 @@ const (
 	RecordName = "instance.json"
 )
 
-// hasReplica reports whether dir has the recorded replica, and not a copy.
-func hasReplica(dir string, r *record.Replica) bool {
-	if r.Opening != "" {
-		return r.Opening == fileVersion(datadir.FlagPath(dir))
-	}
-	return r.Manifest == ManifestVersion(dir)
+// replicaVersions returns the versions of the files of the replica in dir.
+func replicaVersions(dir string) rules.ReplicaFiles {
+	return rules.ReplicaFiles{Manifest: ManifestVersion(dir), Flag: fileVersion(datadir.FlagPath(dir))}
 }
 
 // ParseRecord returns the record in dir, whoever has left it, or nil if there is none. After an error there may be one.
@@ -43,7 +41,7 @@ func ParseRecord(dir string) (*record.Record, error) {
 }
 
 // ReadRecord returns the record that o has left in dir, or nil if there is none or dir is a copy. Unless the result has
-// a replica to resume, refusal says why.
+// a replica to resume, refusal says why. That text is only for the log.
 func ReadRecord(dir string, o record.Owner) (r *record.Record, refusal string) {
 	r, err := ParseRecord(dir)
 	switch {
@@ -51,24 +49,38 @@ func ReadRecord(dir string, o record.Owner) (r *record.Record, refusal string) {
 		return nil, err.Error()
 	case r == nil:
 		return nil, "the former process has left no record, or has erased it for a new cluster"
-	case r.Owner != o || o.Boot == "":
-		return nil, describeChange(o, r.Owner)
 	}
 	stamp, _ := stampPaths(dir, r.Stamp)
-	if r.Stamp == "" || r.Stamp != fileVersion(stamp) {
-		return nil, "the directory is a copy, or the owner or mode of its files has changed"
+	if v := rules.DecideRecord(r, o, fileVersion(stamp)); !v.Permits() {
+		return nil, explainRecord(v, o, r.Owner)
 	}
-	if r.Replica == nil {
-		return r, "the replica was not running when the former process ended, or its cluster had not granted a lock yet"
-	}
+
 	_, written := lstat(stamp)
 	path := filepath.Join(dir, ReplicaDirName)
-	r.Replica.FlagVersion = fileVersion(datadir.FlagPath(path))
-	if r.Replica.Cluster == nil || !hasReplica(path, r.Replica) || hasChangedSince(path, written.Add(timing.MaxRecordLag)) {
+	files := replicaVersions(path)
+	files.AreUnchanged = !hasChangedSince(path, written.Add(timing.MaxRecordLag))
+	if v := rules.DecideRecordedReplica(r.Replica, files); !v.Permits() {
 		r.Replica = nil
-		return r, "the replica's files have changed since the last record, or cannot be read"
+		return r, explainReplica(v)
 	}
+	r.Replica.FlagVersion = files.Flag
 	return r, ""
+}
+
+// explainRecord says why o may not take over the record of former.
+func explainRecord(v rules.Verdict, o, former record.Owner) string {
+	if v.Unmet == rules.CopyIsRefused {
+		return "the directory is a copy, or the owner or mode of its files has changed"
+	}
+	return describeChange(o, former)
+}
+
+// explainReplica says why a genuine record has no replica to resume.
+func explainReplica(v rules.Verdict) string {
+	if v.Unmet == rules.ClusterHasRun {
+		return "the replica was not running when the former process ended, or its cluster had not granted a lock yet"
+	}
+	return "the replica's files have changed since the last record, or cannot be read"
 }
 
 // describeChange says why o is no restart of former.
@@ -92,7 +104,7 @@ func (d *Directory) UseRecorded(r *record.Replica) UseFunc {
 				return err
 			}
 			path := d.replicaPath()
-			if !hasReplica(path, r) {
+			if !rules.IsRecordedReplica(r, replicaVersions(path)) {
 				return removedError(path)
 			}
 			return f(path)

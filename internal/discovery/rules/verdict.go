@@ -61,6 +61,15 @@ const (
 
 // The conditions for reopening a replica. They are rule 5, and the rules of resumption.pml.
 const (
+	// BootIsSame demands a record from the present boot of the machine.
+	BootIsSame Reason = "boot_is_same"
+	// OwnerIsSame demands a record with the same address, Cluster and Groups.
+	OwnerIsSame Reason = "the record has the same owner"
+	// CopyIsRefused demands the very files that the former process has written.
+	CopyIsRefused Reason = "copy_is_refused"
+	// ClusterHasRun demands a record that has a replica. ReplicaToRecord returns one only in a cluster that has granted locks.
+	ClusterHasRun Reason = "cluster_has_run"
+
 	// NeverRunsTwice, from founding.pml, demands one of the three proofs. Cause says why StaysListed is no proof.
 	NeverRunsTwice Reason = "never_runs_twice"
 
