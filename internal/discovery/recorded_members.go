@@ -8,56 +8,20 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/discovery/record"
+	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
-// A restarted process must know the members that the former process knew. Otherwise a cached list that lacks them lets it
-// bootstrap a second cluster. See docs/design/discovery-restarts.md, "A restart keeps the known members".
+// This file passes the known members on from one process to the next.
 
 // knownMembersLocked returns the members and promises to record, or nil if there are none.
 func (in *Instance) knownMembersLocked() *record.KnownMembers {
-	recent := maps.Clone(in.state.Recent)
-	for _, address := range in.membersThatMayResumeLocked() {
-		recent.Add(address, list.Recorded, in.Uptime()+in.times.ShortGap) // the list may name this instance for a moment after its end
+	known := MembersToRecord(in.state, in.Uptime())
+	if known != nil { // the clocks are read after the uptime, so that a pause in between makes no member look older
+		known.LeaseClock = in.LeaseClock()
+		known.Clock = in.Clock.Now().UnixMilli()
 	}
-	recent.DropExpired(in.state.List)
-	if len(in.state.Sightings) == 0 && len(recent) == 0 {
-		return nil
-	}
-	known := &record.KnownMembers{FromListing: true, Promises: make(map[string]time.Duration)}
-	for address, at := range recent.ListedAt() {
-		known.Promises[address] = in.Uptime() - at
-	}
-	promised := in.state.Recent.From(list.Promised).ListedAt()
-	for _, m := range in.state.Sightings.Members() {
-		listedAt := m.Since
-		if promisedAt, ok := promised[m.Address]; ok {
-			listedAt = max(listedAt, promisedAt)
-		}
-		c := *m.Cluster
-		c.Members = nil
-		known.Members = append(known.Members, record.KnownMember{Cluster: c, ID: m.ID, Address: m.Address, Age: in.Uptime() - listedAt, MayFound: m.MayFound})
-	}
-	slices.SortFunc(known.Members, func(a, b record.KnownMember) int { return cmp.Compare(a.Address, b.Address) })
-	// The clocks are read after the ages, so that a pause in between makes no member look older.
-	known.LeaseClock = in.LeaseClock()
-	known.Clock = in.Clock.Now().UnixMilli()
 	return known
-}
-
-// membersThatMayResumeLocked returns the members that could resume without a promise from this instance, if it ended now
-// and left the list. A cached answer from before that end may name this instance, and lack those members.
-func (in *Instance) membersThatMayResumeLocked() []string {
-	s := in.state
-	if s.StaysListed {
-		return nil
-	}
-	pollInterval := timing.SteadyListPolls * in.times.ListPoll
-	return slices.DeleteFunc(s.Sightings.Addresses(), func(address string) bool {
-		namedAt, wasNamed := s.List.NamedAt(address)
-		gapMayBeShort := wasNamed && s.List.AskedAt-namedAt <= in.times.ShortGap+pollInterval
-		return address == s.Address() || !gapMayBeShort
-	})
 }
 
 // loadKnownMembers reads the members and promises that the former process at address has recorded. They can only prevent
@@ -70,25 +34,93 @@ func (in *Instance) loadKnownMembers(address string) {
 	if r == nil {
 		return
 	}
-	known := r.Members()
-	elapsed := in.LeaseClock() - known.LeaseClock
-	if r.Owner.Boot != in.cfg.Engine.BootID { // the lease clock starts again at a reboot
-		elapsed = in.Clock.Since(time.UnixMilli(known.Clock))
+	elapsed := TimeSinceRecord(r, in.cfg.Engine.BootID, in.now())
+	uptime := in.Uptime() // after the clocks, so that a pause in between makes no member look older
+	members, recent := RecordedMembers(r, elapsed, uptime)
+
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for recentAddress, listedAt := range recent {
+		in.state.Recent.Add(recentAddress, list.Recorded, listedAt)
 	}
-	recordedAt := in.Uptime() - max(elapsed, 0)
+	for _, m := range members {
+		in.state.Sightings.AddRecorded(m)
+	}
+}
+
+// A restarted process must know the members that the former process knew. Otherwise a cached list that lacks them lets it
+// bootstrap a second cluster. See docs/design/discovery-restarts.md, "A restart keeps the known members".
+
+// MembersToRecord returns the members and promises that the next process must know, with their ages at the given uptime.
+// It returns nil if there are none. The caller adds the clocks.
+func MembersToRecord(s *state.State, uptime time.Duration) *record.KnownMembers {
+	recent := maps.Clone(s.Recent)
+	for _, address := range membersThatMayResume(s) {
+		recent.Add(address, list.Recorded, uptime+s.Times.ShortGap) // the list may name this instance for a moment after its end
+	}
+	recent.DropExpired(s.List)
+	if len(s.Sightings) == 0 && len(recent) == 0 {
+		return nil
+	}
+
+	known := &record.KnownMembers{FromListing: true, Promises: make(map[string]time.Duration)}
+	for address, listedAt := range recent.ListedAt() {
+		known.Promises[address] = uptime - listedAt
+	}
+	promised := s.Recent.From(list.Promised).ListedAt()
+	for _, m := range s.Sightings.Members() {
+		listedAt := m.Since
+		if promisedAt, ok := promised[m.Address]; ok {
+			listedAt = max(listedAt, promisedAt)
+		}
+		c := *m.Cluster
+		c.Members = nil
+		known.Members = append(known.Members, record.KnownMember{Cluster: c, ID: m.ID, Address: m.Address, Age: uptime - listedAt, MayFound: m.MayFound})
+	}
+	slices.SortFunc(known.Members, func(a, b record.KnownMember) int { return cmp.Compare(a.Address, b.Address) })
+	return known
+}
+
+// membersThatMayResume returns the members that could resume without a promise from this instance, if it ended now
+// and left the list. A cached answer from before that end may name this instance, and lack those members.
+func membersThatMayResume(s *state.State) []string {
+	if s.StaysListed {
+		return nil
+	}
+	pollInterval := timing.SteadyListPolls * s.Times.ListPoll
+	return slices.DeleteFunc(s.Sightings.Addresses(), func(address string) bool {
+		namedAt, wasNamed := s.List.NamedAt(address)
+		gapMayBeShort := wasNamed && s.List.AskedAt-namedAt <= s.Times.ShortGap+pollInterval
+		return address == s.Address() || !gapMayBeShort
+	})
+}
+
+// TimeSinceRecord returns the time since the members in r had their ages. boot is the present boot ID.
+func TimeSinceRecord(r *record.Record, boot string, now state.Time) time.Duration {
+	known := r.Members()
+	if r.Owner.Boot != boot { // the lease clock starts again at a reboot
+		return max(now.Wall.Sub(time.UnixMilli(known.Clock)), 0)
+	}
+	return max(now.Lease-known.LeaseClock, 0)
+}
+
+// RecordedMembers returns the members in r, and the recent processes by address. Their times are uptimes of this process.
+// elapsed is the result of TimeSinceRecord at the given uptime.
+func RecordedMembers(r *record.Record, elapsed, uptime time.Duration) (members []list.Member, recent map[string]time.Duration) {
+	known := r.Members()
+	recordedAt := uptime - elapsed
 	listedAt := func(age time.Duration) time.Duration {
 		if !known.FromListing {
 			return recordedAt
 		}
 		return recordedAt - age
 	}
-
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	for promisedTo, age := range known.Promises {
-		in.state.Recent.Add(promisedTo, list.Recorded, min(listedAt(age), in.Uptime()))
+	recent = make(map[string]time.Duration)
+	for address, age := range known.Promises {
+		recent[address] = min(listedAt(age), uptime)
 	}
 	for _, m := range known.Members {
-		in.state.Sightings.AddRecorded(list.Member{Cluster: &m.Cluster, ID: m.ID, Address: m.Address, Since: listedAt(m.Age), MayFound: m.MayFound})
+		members = append(members, list.Member{Cluster: &m.Cluster, ID: m.ID, Address: m.Address, Since: listedAt(m.Age), MayFound: m.MayFound})
 	}
+	return members, recent
 }
