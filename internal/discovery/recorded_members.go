@@ -1,22 +1,16 @@
 package discovery
 
 import (
-	"cmp"
-	"maps"
-	"slices"
-	"time"
-
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/discovery/record"
-	"github.com/quorumlock/quorumlock/internal/discovery/state"
-	"github.com/quorumlock/quorumlock/internal/discovery/timing"
+	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 )
 
 // This file passes the known members on from one process to the next.
 
 // knownMembersLocked returns the members and promises to record, or nil if there are none.
 func (in *Instance) knownMembersLocked() *record.KnownMembers {
-	known := MembersToRecord(in.state, in.Uptime())
+	known := rules.MembersToRecord(in.state, in.Uptime())
 	if known != nil { // the clocks are read after the uptime, so that a pause in between makes no member look older
 		known.LeaseClock = in.LeaseClock()
 		known.Clock = in.Clock.Now().UnixMilli()
@@ -34,9 +28,9 @@ func (in *Instance) loadKnownMembers(address string) {
 	if r == nil {
 		return
 	}
-	elapsed := TimeSinceRecord(r, in.cfg.Engine.BootID, in.now())
+	elapsed := rules.TimeSinceRecord(r, in.cfg.Engine.BootID, in.now())
 	uptime := in.Uptime() // after the clocks, so that a pause in between makes no member look older
-	members, recent := RecordedMembers(r, elapsed, uptime)
+	members, recent := rules.RecordedMembers(r, elapsed, uptime)
 
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -46,81 +40,4 @@ func (in *Instance) loadKnownMembers(address string) {
 	for _, m := range members {
 		in.state.Sightings.AddRecorded(m)
 	}
-}
-
-// A restarted process must know the members that the former process knew. Otherwise a cached list that lacks them lets it
-// bootstrap a second cluster. See docs/design/discovery-restarts.md, "A restart keeps the known members".
-
-// MembersToRecord returns the members and promises that the next process must know, with their ages at the given uptime.
-// It returns nil if there are none. The caller adds the clocks.
-func MembersToRecord(s *state.State, uptime time.Duration) *record.KnownMembers {
-	recent := maps.Clone(s.Recent)
-	for _, address := range membersThatMayResume(s) {
-		recent.Add(address, list.Recorded, uptime+s.Times.ShortGap) // the list may name this instance for a moment after its end
-	}
-	recent.DropExpired(s.List)
-	if len(s.Sightings) == 0 && len(recent) == 0 {
-		return nil
-	}
-
-	known := &record.KnownMembers{FromListing: true, Promises: make(map[string]time.Duration)}
-	for address, listedAt := range recent.ListedAt() {
-		known.Promises[address] = uptime - listedAt
-	}
-	promised := s.Recent.From(list.Promised).ListedAt()
-	for _, m := range s.Sightings.Members() {
-		listedAt := m.Since
-		if promisedAt, ok := promised[m.Address]; ok {
-			listedAt = max(listedAt, promisedAt)
-		}
-		c := *m.Cluster
-		c.Members = nil
-		known.Members = append(known.Members, record.KnownMember{Cluster: c, ID: m.ID, Address: m.Address, Age: uptime - listedAt, MayFound: m.MayFound})
-	}
-	slices.SortFunc(known.Members, func(a, b record.KnownMember) int { return cmp.Compare(a.Address, b.Address) })
-	return known
-}
-
-// membersThatMayResume returns the members that could resume without a promise from this instance, if it ended now
-// and left the list. A cached answer from before that end may name this instance, and lack those members.
-func membersThatMayResume(s *state.State) []string {
-	if s.StaysListed {
-		return nil
-	}
-	pollInterval := timing.SteadyListPolls * s.Times.ListPoll
-	return slices.DeleteFunc(s.Sightings.Addresses(), func(address string) bool {
-		namedAt, wasNamed := s.List.NamedAt(address)
-		gapMayBeShort := wasNamed && s.List.AskedAt-namedAt <= s.Times.ShortGap+pollInterval
-		return address == s.Address() || !gapMayBeShort
-	})
-}
-
-// TimeSinceRecord returns the time since the members in r had their ages. boot is the present boot ID.
-func TimeSinceRecord(r *record.Record, boot string, now state.Time) time.Duration {
-	known := r.Members()
-	if r.Owner.Boot != boot { // the lease clock starts again at a reboot
-		return max(now.Wall.Sub(time.UnixMilli(known.Clock)), 0)
-	}
-	return max(now.Lease-known.LeaseClock, 0)
-}
-
-// RecordedMembers returns the members in r, and the recent processes by address. Their times are uptimes of this process.
-// elapsed is the result of TimeSinceRecord at the given uptime.
-func RecordedMembers(r *record.Record, elapsed, uptime time.Duration) (members []list.Member, recent map[string]time.Duration) {
-	known := r.Members()
-	recordedAt := uptime - elapsed
-	listedAt := func(age time.Duration) time.Duration {
-		if !known.FromListing {
-			return recordedAt
-		}
-		return recordedAt - age
-	}
-	recent = make(map[string]time.Duration)
-	for address, age := range known.Promises {
-		recent[address] = min(listedAt(age), uptime)
-	}
-	for _, m := range known.Members {
-		members = append(members, list.Member{Cluster: &m.Cluster, ID: m.ID, Address: m.Address, Since: listedAt(m.Age), MayFound: m.MayFound})
-	}
-	return members, recent
 }
