@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -71,8 +72,8 @@ func (in *Instance) isAvailableLocked() bool {
 func (in *Instance) acceptInvitation(inv *exchange.Invitation, from *report.Report) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	switch c := in.state.Cluster(); {
-	case !from.Follows(c) || from.Replica == nil || !c.HasMember(inv.Replica):
+	switch {
+	case !rules.DecideInvitation(in.state, from, inv.Replica).Permits():
 		return errors.New("it follows another cluster")
 	case !in.isAvailableLocked():
 		return errors.New("it cannot host a replica now")

@@ -134,9 +134,7 @@ func (in *Instance) writeRecord() error {
 	h := in.hosted
 	hasYetToWork := h != nil && (h.reopening != nil || h.attempts > 0)
 	isResuming := r.Replica != nil && (in.state.Phase() == state.Resuming || hasYetToWork)
-	if !in.state.Leaving || isResuming { // Shutdown mostly means that the pod is deleted
-		r.Listing = in.state.Listing
-	}
+	r.Listing = rules.ListingToRecord(in.state, isResuming)
 	in.mu.Unlock()
 	if r.Owner.Boot == "" || r.Owner.Address == "" || in.Ctx.Err() != nil { // Close stops the replica as a crash would
 		return nil

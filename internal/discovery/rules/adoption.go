@@ -43,6 +43,16 @@ func DecideAdoption(s *state.State, now state.Time, r *report.Report) Adoption {
 	return Ignore
 }
 
+// DecideInvitation decides whether the instance may host the replica that the sender of r has added. A late invitation
+// must not start a replica of a cluster that the instance has left.
+func DecideInvitation(s *state.State, r *report.Report, replica uint64) Verdict {
+	isFromMember := r.Follows(s.Cluster()) && r.Replica != nil
+	if !isFromMember || !s.Cluster().HasMember(replica) {
+		return Verdict{Unmet: FollowsInviter}
+	}
+	return permit()
+}
+
 // listsAllow reports whether the lists show that the cluster in r is of this deployment. isMerge tells whether the
 // instance's own cluster may still be running.
 func listsAllow(s *state.State, r *report.Report, isMerge bool) bool {

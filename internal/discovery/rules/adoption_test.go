@@ -146,3 +146,19 @@ func TestTokensMustNotFall(t *testing.T) {
 		}, Adopt},
 	})
 }
+
+func TestDecideInvitation(t *testing.T) {
+	c := clusterOf(1, 1, 1, 2)
+	host2Invites := func(in *instance) {
+		in.follow(c)
+		in.leads(2, c)
+	}
+	rule := func(in *instance) outcome { return outcomeOf(DecideInvitation(in.State, in.latest(2), 1)) }
+	check(t, host2Invites, rule, []row[outcome]{
+		{"it is a member", nil, permitted},
+		{"it has accepted a proposal since", func(in *instance) { in.Accept(in.now, proposedBy(2, 3)) }, unmet(FollowsInviter)},
+		{"it follows no cluster", func(in *instance) { in.Abandon(in.now) }, unmet(FollowsInviter)},
+		{"the replica was removed since", func(in *instance) { in.SetMembers(in.now, clusterOf(1, 2, 2)) }, unmet(FollowsInviter)},
+		{"the sender hosts no replica", func(in *instance) { in.from(2).Replica = nil }, unmet(FollowsInviter)},
+	})
+}

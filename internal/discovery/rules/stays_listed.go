@@ -3,6 +3,7 @@ package rules
 import (
 	"slices"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
 )
@@ -53,4 +54,13 @@ func proveByStaysListed(s *state.State, now state.Time, p *state.Resumption) Ver
 		return Verdict{Unmet: OthersHadTime}
 	}
 	return permit()
+}
+
+// ListingToRecord returns the listing that the next process may continue, or nil. isResuming tells whether the recorded
+// replica has yet to work in this process.
+func ListingToRecord(s *state.State, isResuming bool) *record.Listing {
+	if s.Leaving && !isResuming { // Shutdown mostly means that the pod is deleted
+		return nil
+	}
+	return s.Listing
 }

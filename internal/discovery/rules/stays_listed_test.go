@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
@@ -77,4 +79,13 @@ func TestSignsAgainstStaysListed(t *testing.T) {
 		{"the first exchange is under way", func(in *instance) { in.PeerAt(addr(2)).TriedAt = 0 }, unmet(OthersHadTime)},
 		{"a dead machine has had its time", func(in *instance) { in.answerFor(times.Response, 1, 3) }, permitted},
 	})
+}
+
+func TestListingToRecord(t *testing.T) {
+	in := newInstance()
+	in.Listing = &record.Listing{NetNamespace: namespace}
+	require.Same(t, in.Listing, ListingToRecord(in.State, false /* isResuming */))
+	in.Leaving = true
+	require.Nil(t, ListingToRecord(in.State, false /* isResuming */))
+	require.Same(t, in.Listing, ListingToRecord(in.State, true /* isResuming */), "the program may have failed at its start")
 }

@@ -111,5 +111,6 @@ const (
 	ListHasSettled    Reason = "the list has settled"
 	IsResuming        Reason = "there is a replica to resume"
 	NoListedRival     Reason = "no other listed cluster runs" // Report shows such a cluster
+	FollowsInviter    Reason = "the invitation is for a member of the instance's cluster"
 	NoBackupWaits     Reason = "no backup is to be restored"
 )
