@@ -17,7 +17,7 @@
 //   - Package dir manages an instance's directory, and reads and writes the record for the next process.
 //   - Package record has the format of that record.
 //   - Package plan chooses the voters.
-//   - Package status tells operators what an instance knows.
+//   - Package status tells operators what an instance knows, and has the text of the rules' verdicts.
 //   - Package timing has the durations.
 //   - Package internal/forward takes a call to the instance whose replica can serve it.
 //

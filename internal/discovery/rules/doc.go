@@ -1,15 +1,18 @@
 // Package rules decides what an instance may do, so that only one cluster grants locks.
 //
 // A rule takes the instance's state and the time, and returns a decision. It changes nothing, does no I/O, and reads no
-// clock. Package discovery carries the decision out.
+// clock. Package discovery carries the decision out. A rule that allows a step returns a [Verdict], which names the unmet
+// condition as the Spin models do. Package status has the text of a verdict.
 //
 // docs/design/discovery.md numbers the rules for safety. These files have them:
 //
-//   - founding.go and judge.go have rules 1 to 3, which allow a new cluster. For rule 2, package list proves that a
-//     member has ended.
-//   - resume.go and stays_listed.go have rule 5, which allows a restarted process to reopen its replica.
+//   - founding.go and judge.go have rules 1 to 3, which allow a new cluster.
+//   - known_members.go keeps rule 2 in force across a restart.
+//   - erasure.go decides whether rule 4 holds although a record is left. The rest of rule 4 is steps, and so is rule 6.
+//   - record.go, resume.go and stays_listed.go have rule 5, which allows a restarted process to reopen its replica.
 //
-// Rules 4 and 6 decide nothing. They are steps of a founding, and that page names their code.
+// The rules decide on facts that two other packages keep. Package list tells which of two answers is later, and which
+// processes an answer may hide. Package state tells which members the instance knows, and what has changed since a report.
 //
 // The rules assume that the discovery list names every running instance. These files guard against a list that does not:
 //
