@@ -35,7 +35,7 @@ func (c *LoadControl) init(m *Manager, cfg loadConfig) {
 	c.Env = m.Env
 	c.loadConfig = cfg
 	c.manager = m
-	c.policy = admission.NewPolicy(m.ElectionTimeout)
+	c.policy = admission.NewPolicy(m.ElectionTimeout, m.LeaseClock())
 	if c.isClient() {
 		c.yield.handshake = make(chan struct{})
 	}

@@ -37,11 +37,13 @@ type Policy struct {
 	overloadedAt   time.Duration // the last renewal that was acknowledged during an overload
 
 	restUntil  time.Duration // see restAfter
-	releasedAt time.Duration // the last acknowledgment that released the acquires
+	releasedAt time.Duration // the last acknowledgment that released the acquires, or the start of the client
 }
 
-// NewPolicy returns the policy of a client that has observed nothing yet.
-func NewPolicy(electionTimeout time.Duration) Policy { return Policy{electionTimeout: electionTimeout} }
+// NewPolicy returns the policy of a client that starts now, and has observed nothing yet.
+func NewPolicy(electionTimeout, now time.Duration) Policy {
+	return Policy{electionTimeout: electionTimeout, releasedAt: now}
+}
 
 // An Observation is what a client sees at one moment.
 type Observation struct {
@@ -161,7 +163,7 @@ func (p *Policy) restAfter(now, lateBy time.Duration) time.Duration {
 // othersAwaitRenewal reports whether the acquires must rest first. After an election, all clients are short of lease, and the
 // acquires of the first clients to be renewed would delay the renewals of the others.
 func (p *Policy) othersAwaitRenewal(now time.Duration, r Renewal) bool {
-	hasWaitedLong := !p.isRecent(now, p.releasedAt, maxRest)
+	hasWaitedLong := now-p.releasedAt >= maxRest*p.electionTimeout
 	return p.isReplicaOverrun(now) && r.Took-r.HeldBack > p.electionTimeout && !hasWaitedLong
 }
 

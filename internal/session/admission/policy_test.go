@@ -17,7 +17,7 @@ type client struct {
 }
 
 func newClient() *client {
-	return &client{Policy: NewPolicy(time.Second), Observation: Observation{Now: time.Hour}}
+	return &client{Policy: NewPolicy(time.Second, time.Hour), Observation: Observation{Now: time.Hour}}
 }
 
 // A step is something that happens to a client.
@@ -123,6 +123,7 @@ func TestWhatARenewalReleases(t *testing.T) {
 
 		{"late at a starved replica", overrun, 375 * ms, ReleaseAcquires, 2 * time.Second},
 		{"others await their renewals", overrun, 1125 * ms, ReleaseNothing, 10 * time.Second},
+		{"others await their renewals at the start", []step{crowd, starvedReplica}, 1125 * ms, ReleaseNothing, 10 * time.Second},
 		{"the acquires have waited for long", append(overrun, wait(10*time.Second)), 1125 * ms, ReleaseAcquires, 10 * time.Second},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
