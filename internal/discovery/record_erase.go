@@ -17,11 +17,11 @@ func (in *Instance) eraseRecord() error {
 		return in.Err()
 	}
 	orphansErr := in.eraseOrphanRecords()
-	openErr := w.file.OpenUnread(in.dir)
-	eraseErr := w.file.Erase()
-	ownErr := errors.Join(openErr, eraseErr)
+	ownErr := w.file.OpenUnread(in.dir)
 	if ownErr == nil {
-		w.replica = nil
+		ownErr = w.file.Erase()
+	}
+	if ownErr == nil {
 		w.isResuming = false
 	}
 
@@ -29,14 +29,17 @@ func (in *Instance) eraseRecord() error {
 	defer in.mu.Unlock()
 	erasure := rules.Erasure{
 		OwnIsErased:      ownErr == nil,
+		Own:              w.file.Contents(),
 		OrphansAreErased: orphansErr == nil,
-		Replica:          w.replica,
-		HasFormerListing: w.hasFormerListing,
 	}
-	if !rules.DecideErasure(in.state, in.now(), erasure).Permits() {
-		return fmt.Errorf("its former replica could still be resumed, so repair its directory or replace the instance: %w", errors.Join(orphansErr, ownErr))
+	if rules.DecideErasure(in.state, erasure).Permits() {
+		return nil
 	}
-	return nil
+	cause := ownErr
+	if in.state.StaysListed { // otherwise the orphans are not the reason
+		cause = errors.Join(orphansErr, ownErr)
+	}
+	return fmt.Errorf("its former replica could still be resumed, so repair its directory or replace the instance: %w", cause)
 }
 
 // eraseOrphanRecords erases the records in the temporary directories that this process has not taken over.

@@ -14,12 +14,10 @@ import (
 
 // A recorder keeps the record of an instance up to date.
 type recorder struct {
-	mu      sync.Mutex // held from reading the instance's state until it is written; acquired before Instance.mu
-	file    dir.RecordFile
-	replica *record.Replica // the latest that may be in the file
+	mu   sync.Mutex // held from reading the instance's state until it is written; acquired before Instance.mu
+	file dir.RecordFile
 
-	isResuming       bool // the file has the replica of a former process, which has not worked in this process yet
-	hasFormerListing bool // the file may still have the listing of a former process
+	isResuming bool // the file has the replica of a former process, which has not worked in this process yet
 }
 
 // open opens the record at the start of the process. If the directory were lost before that, the instance could never
@@ -48,9 +46,7 @@ func (in *Instance) loadRecord(address string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	r, refusal := in.dir.Inherit(in.owner(address))
-	if path := in.dir.LockedPath(); path != "" {
-		in.formerRecord, _ = dir.ParseRecord(path) // refusal has the error
-	}
+	in.formerRecord = w.file.ReadFormer(in.dir, in.cfg.Engine.BootID, in.Uptime())
 	switch e := &in.cfg.Engine; {
 	case e.BootID == "":
 		in.Log.Info("each restart of this process starts empty: resuming a replica needs the boot ID of Linux, in /proc/sys/kernel/random/boot_id")
@@ -71,7 +67,6 @@ func (in *Instance) loadRecord(address string) {
 	defer in.mu.Unlock()
 	in.formerAge = r.Age
 	in.formerKeys = r.Keys
-	w.replica = r.Replica
 	hasNewNamespace := in.state.InheritListing(r.Listing)
 	if hasNewNamespace {
 		in.Log.Warn("Options.StaysListed does not apply to this restart: the process has a new network namespace, so its address may have left the list")
@@ -84,7 +79,6 @@ func (in *Instance) loadRecord(address string) {
 		return
 	}
 	w.isResuming = true
-	w.hasFormerListing = r.Listing != nil
 	in.state.BeginResuming(r.Replica)
 	if r.Replica.Attempts > maxResumeAttempts {
 		in.giveUpResumingLocked("it may crash the process: the last processes have each ended soon after they opened it")
@@ -144,12 +138,7 @@ func (in *Instance) writeRecord() error {
 	if path == "" {
 		return w.file.Erase()
 	}
-	if err := w.file.Write(path, r); err != nil {
-		return err
-	}
-	w.replica = r.Replica
-	w.hasFormerListing = false
-	return nil
+	return w.file.Write(path, r)
 }
 
 // keysLocked passes the keys of the former process to the client, and returns those that the next process needs.

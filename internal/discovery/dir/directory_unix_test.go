@@ -110,6 +110,31 @@ func TestRestartFindsItsTemporaryDirectory(t *testing.T) {
 	require.NoDirExists(t, unused)
 }
 
+func TestErasingReachesAnOrphanThatWasNotTakenOver(t *testing.T) {
+	killed, own := openSharedTemp(t), record.Owner{Boot: "boot", Address: reporttest.Addr(1)}
+	var former RecordFile
+	require.NoError(t, former.Write(killed.path, record.Record{Owner: own, Replica: &record.Replica{ID: 1}}))
+	former.Close()
+	killed.unlock()
+
+	d, err := Open("")
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, d.Close()) })
+	d.Inherit(own)
+	require.Equal(t, killed.path, d.LockedPath())
+	var file RecordFile
+	defer file.Close()
+	require.NotNil(t, file.ReadFormer(d, own.Boot, time.Second))
+	require.True(t, file.Contents().HasReplica)
+
+	require.NoError(t, file.OpenUnread(d))
+	require.NoError(t, file.Erase())
+	require.False(t, file.Contents().HasReplica)
+	r, err := ParseRecord(killed.path)
+	require.NoError(t, err)
+	require.Nil(t, r)
+}
+
 func TestFileThatIsPutBackHasChanged(t *testing.T) {
 	dir, hourAgo := t.TempDir(), time.Now().Add(-time.Hour)
 	file := filepath.Join(dir, "segment")

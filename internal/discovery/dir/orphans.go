@@ -2,7 +2,6 @@ package dir
 
 import (
 	"errors"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/record"
+	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 )
@@ -120,7 +120,7 @@ func (d *Directory) adoptOrphan(o record.Owner) (refusal string) {
 // mostly differ in their ports.
 func mayHaveReplicaOf(dir string, o record.Owner) bool {
 	r, _ := ParseRecord(dir)
-	hasOtherPort := r != nil && portOf(r.Owner) != portOf(o)
+	hasOtherPort := r != nil && r.Owner.Port() != o.Port()
 	return !hasOtherPort && datadir.Exists(filepath.Join(dir, ReplicaDirName))
 }
 
@@ -149,19 +149,10 @@ func (d *Directory) EraseOrphanRecords(o record.Owner, netNamespace uint64) erro
 	}
 	for _, path := range paths {
 		r, err := ParseRecord(path)
-		if r == nil || r.Replica == nil || r.Listing == nil {
-			failures = errors.Join(failures, err)
-			continue
+		if rules.MustEraseOrphan(r, o, netNamespace) {
+			err = os.Truncate(filepath.Join(path, RecordName), 0)
 		}
-		isSamePod := r.Listing.NetNamespace == netNamespace && r.Owner.Cluster == o.Cluster && portOf(r.Owner) == portOf(o) // it may have several addresses
-		if isSamePod || r.Owner.Address == o.Address {
-			failures = errors.Join(failures, os.Truncate(filepath.Join(path, RecordName), 0))
-		}
+		failures = errors.Join(failures, err)
 	}
 	return failures
-}
-
-func portOf(o record.Owner) string {
-	_, port, _ := net.SplitHostPort(o.Address)
-	return port
 }

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/record"
+	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 )
 
 // A RecordFile stays open, so that its record can be erased even after the directory was moved.
@@ -15,7 +17,30 @@ type RecordFile struct {
 	dir   string // in which it was opened
 	stamp string // of its record
 
-	last *record.Record // what the file has, or nil if it is empty or unknown
+	last     *record.Record       // what the file has, or nil if it is empty or unknown
+	contents rules.RecordContents // what a later process may find, also if the file could not be opened
+}
+
+// Contents returns what a later process may find in the record.
+func (f *RecordFile) Contents() rules.RecordContents { return f.contents }
+
+// ReadFormer returns the record that a former process has left in d, whoever that was, or nil. The record counts for
+// Contents until it is erased or replaced, even if this process cannot take it over.
+func (f *RecordFile) ReadFormer(d *Directory, boot string, uptime time.Duration) *record.Record {
+	path := d.LockedPath()
+	if path == "" {
+		if !d.isTemporary() { // Options.Dir may come back, but a lost temporary directory is replaced
+			f.contents = rules.ContentsOfUnreadableRecord()
+		}
+		return nil
+	}
+	r, err := ParseRecord(path)
+	if err != nil { // Inherit has reported it
+		f.contents = rules.ContentsOfUnreadableRecord()
+		return nil
+	}
+	f.contents = rules.ContentsOfFormerRecord(r, boot, uptime)
+	return r
 }
 
 // open opens the file in dir, after erasing any other that was open.
@@ -70,6 +95,7 @@ func (f *RecordFile) Write(dir string, r record.Record) error {
 	}
 	f.stamp = r.Stamp
 	f.last = &r
+	f.contents = rules.RecordContents{HasReplica: r.Replica != nil, WrittenAt: r.Uptime}
 	return errors.Join(os.RemoveAll(former), f.file.Truncate(int64(len(text)))) // ReadRecord ignores the rest of a longer record
 }
 
@@ -92,20 +118,28 @@ func (f *RecordFile) Erase() error {
 	if stamp, _ := stampPaths(f.dir, f.stamp); f.stamp != "" && fileVersion(stamp) == f.stamp {
 		_ = os.Remove(stamp) // only a copy of the record could still use it
 	}
-	return f.file.Truncate(0)
+	if err := f.file.Truncate(0); err != nil {
+		return err
+	}
+	f.contents = rules.RecordContents{}
+	return nil
 }
 
-// OpenUnread opens the file in Options.Dir, unless a file is open already. Erase then reaches the record of a former
-// process, even if this process never reads it.
+// OpenUnread opens the file in d, unless a file is open already. Erase then reaches the record of a former process, even
+// if this process never takes it over.
 func (f *RecordFile) OpenUnread(d *Directory) error {
-	if f.file != nil || d.isTemporary() {
+	hasNothingToErase := d.isTemporary() && !f.contents.HasReplica // only an adopted orphan has a former record
+	if f.file != nil || hasNothingToErase {
 		return nil
 	}
 	path := d.LockedPath()
-	if path == "" {
-		return removedError(d.path) // only the path of a temporary directory changes
+	switch {
+	case path != "":
+		return f.open(path)
+	case d.isTemporary(): // d.path may change, so it needs the semaphore
+		return removedError("a directory in " + d.parent)
 	}
-	return f.open(path)
+	return removedError(d.path)
 }
 
 // Close closes the file, and keeps its record.

@@ -5,6 +5,7 @@
 package record
 
 import (
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
@@ -45,6 +46,9 @@ type Owner struct {
 	Groups  int    `json:"groups"`
 	Address string `json:"address"`
 }
+
+// Port returns the port of the address.
+func (o Owner) Port() string { return o.Address[strings.LastIndexByte(o.Address, ':')+1:] }
 
 // A Listing is the time for which an instance with StaysListed has been listed without a break. It passes from process
 // to process within one network namespace, and is immutable.
