@@ -41,6 +41,7 @@ func (in *Instance) collectCarryover(ctx context.Context, grace time.Duration) (
 		return nil, err
 	}
 	c := new(backup.Carryover)
+	// A replica has the directory to itself until it has stopped. So this call is the wait that rule 4 demands.
 	err = in.dir.Use(ctx, func(path string) error {
 		if datadir.StoredID(path) == 0 {
 			return nil

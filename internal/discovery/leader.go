@@ -167,6 +167,7 @@ func (l *leadership) invite(ctx context.Context, address string) error {
 	if err != nil {
 		return err
 	}
+	// This instance must know the member before its replica runs, so that rule 2 of a founding covers the member.
 	if _, err := l.announceMembers(ctx); err != nil {
 		return err
 	}

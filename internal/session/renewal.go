@@ -14,6 +14,8 @@ import (
 // A renewalTracker tracks the renewals that keep all sessions of this process alive in one Raft group. Each renewal has
 // a sequence number. The tracker records the time just before each is sent, since a session's local lease (the time for
 // which this process may use its locks) counts from then.
+//
+// A local lease counts from lastAckedSendTime. The round trips and delays only decide when to renew, and when to hold work back.
 type renewalTracker struct {
 	last              uint64         // number of the last renewal created
 	sent              []renewal      // unacknowledged renewals, oldest first; at most maxUnackedRenewals

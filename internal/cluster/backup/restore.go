@@ -206,7 +206,7 @@ func slicePart[T any](all []T, i uint64) []T {
 
 // Run restores the backup, one part at a time, in the groups that this replica leads. It first waits until every lease
 // of the lost cluster must have expired, assuming that the lost cluster has committed nothing since this process
-// started. minWait is the shortest grace period.
+// started. The wait lasts for minWait, or for a longer TTL that the backup or this replica has.
 func (r *Restoration) Run(lr *local.Replica, minWait time.Duration) {
 	grace := max(r.longestTTL, lr.SessionTTL, minWait)
 	if !lr.Discovery.NeedsGrace() {

@@ -18,7 +18,7 @@ type Report struct {
 	Level   byte          `json:"level"` // the highest supported feature level
 
 	// Release 6691710f omits these three.
-	Age      time.Duration `json:"age,omitempty"`
+	Age      time.Duration `json:"age,omitempty"`      // the longest uptime of its processes since a Shutdown; not the age of rule 2
 	Machine  string        `json:"machine,omitempty"`  // its boot ID
 	Resuming bool          `json:"resuming,omitempty"` // it has the replica of a former process, and waits for promises
 

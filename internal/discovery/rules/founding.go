@@ -31,7 +31,9 @@ func DecideAgreement(s *state.State, now state.Time) Verdict {
 	if v := listIsComplete(s, now, s.Sightings); !v.Permits() {
 		return v
 	}
-	if hidden := s.Recent.HiddenBy(s.List); len(hidden) > 0 { // listIsComplete has checked only this process's promises
+	// listIsComplete also serves a resumption, so it checks only the promises that this process has made. A founding must
+	// wait for the other recent processes too: those from the record, and the hosts of other clusters.
+	if hidden := s.Recent.HiddenBy(s.List); len(hidden) > 0 {
 		return Verdict{Unmet: PromiseBinds, Addresses: hidden}
 	}
 	return permit()

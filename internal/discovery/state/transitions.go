@@ -84,7 +84,7 @@ func (s *State) CompleteFounding() {
 }
 
 // GiveUpFounding goes from Proposing to Starting, in a cluster that will never run. In any phase, it stops the hosted
-// replica. So the next report shows that the first voter is gone.
+// replica. So the next report shows that the first voter is gone. A change of address uses it for that stop.
 func (s *State) GiveUpFounding() {
 	if s.phase == Proposing {
 		s.phase = Starting
