@@ -80,6 +80,7 @@ var maySleep = map[string]string{
 	"internal/testing/testenv/replicas.go":        "it polls for a condition",
 	"internal/discovery/leader_test.go":           "it runs in bubbles of testing/synctest",
 	"internal/discovery/judge_test.go":            "it runs in bubbles of testing/synctest",
+	"internal/discovery/erasing_test.go":          "it runs in bubbles of testing/synctest",
 	"internal/discovery/recorded_members_test.go": "it runs in bubbles of testing/synctest",
 	"election/cron_bench_unix_test.go":            "a benchmark that measures the processor time of a fixed period",
 	"remote/machine_test.go":                      "it runs in bubbles of testing/synctest",
