@@ -98,10 +98,10 @@ func TestUnfitInterpretersAreNamed(t *testing.T) {
 		{python, "echo Python 3.9.18", "needs Python 3.10 or later, but python3 is Python 3.9.18"},
 		{python, "echo no such version >&2; exit 127", `python3 --version failed with "no such version"`},
 		{python, "echo Python 3.10.0", ""},
-		{node, "", "needs Node 20.0 or later, but node is not on PATH"},
-		{node, "echo v18.19.0", "needs Node 20.0 or later, but node is v18.19.0"},
+		{node, "", "needs Node 26.0 or later, but node is not on PATH"},
+		{node, "echo v24.11.0", "needs Node 26.0 or later, but node is v24.11.0"},
 		{node, "echo hello", `node --version says "hello"`},
-		{node, "echo v22.1.0", ""},
+		{node, "echo v26.1.0", ""},
 	} {
 		dir := t.TempDir()
 		t.Setenv("PATH", dir)

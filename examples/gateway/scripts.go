@@ -24,7 +24,7 @@ type interpreter struct {
 
 var (
 	python = interpreter{"Python", "python3", 3, 10}
-	node   = interpreter{"Node", "node", 20, 0}
+	node   = interpreter{"Node", "node", 26, 0}
 )
 
 func checkInterpreters(ctx context.Context) error {
