@@ -1,6 +1,6 @@
 module github.com/quorumlock/quorumlock
 
-go 1.26.0
+go 1.27.0
 
 // A dependency of eslint has Go files.
 ignore ./clients/node/node_modules
@@ -11,13 +11,13 @@ require (
 	github.com/benbjohnson/clock v1.3.5
 	github.com/lni/dragonboat/v4 v4.0.0-20250723143628-076c7f6497dc
 	github.com/lni/vfs v0.2.1-0.20220616104132-8852fd867376
-	github.com/miekg/dns v1.1.72
+	github.com/miekg/dns v1.1.76
 	github.com/stretchr/testify v1.12.1
 	github.com/ugorji/go v1.2.7
 	github.com/vmihailenco/msgpack/v5 v5.4.1
 	go.uber.org/goleak v1.3.0
 	golang.org/x/sync v0.25.0
-	golang.org/x/sys v0.50.0
+	golang.org/x/sys v0.51.0
 	golang.org/x/time v0.16.0
 	google.golang.org/genproto v0.0.0-20230530153820-e85fd2cbaebc
 )
@@ -60,10 +60,8 @@ require (
 	github.com/vmihailenco/tagparser/v2 v2.0.0 // indirect
 	go.yaml.in/yaml/v3 v3.0.6 // indirect
 	golang.org/x/exp v0.0.0-20260218203240-3dfff04db8fa // indirect
-	golang.org/x/mod v0.42.0 // indirect
-	golang.org/x/net v0.61.0 // indirect
-	golang.org/x/text v0.43.0 // indirect
-	golang.org/x/tools v0.52.0 // indirect
+	golang.org/x/net v0.65.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
 	gonum.org/v1/gonum v0.17.0 // indirect
 	google.golang.org/protobuf v1.36.10 // indirect
 )

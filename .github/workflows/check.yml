@@ -36,7 +36,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 90
     container:
-      image: node:22-bookworm # Debian, with git, gcc and a Node that the thin client supports
+      image: node:26-bookworm # Debian, with git, gcc and a Node that the thin client supports
       # Tests that run as root create namespaces and mount small file systems.
       options: --init --privileged --tmpfs /dev/shm:rw,exec,size=8g
     steps:
@@ -58,7 +58,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - run: |
           mkdir "$RUNNER_TEMP/soak"
           TMPDIR=$RUNNER_TEMP/soak go run ./internal/testing/soak -for 30m -of ${{ matrix.of }}
@@ -73,7 +73,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 90
     container:
-      image: node:22-bookworm
+      image: node:26-bookworm
       # The sandbox creates namespaces and cgroups. The storage of images cannot lie on the container's own overlay.
       options: --init --privileged --cgroupns=host --volume /tmp
     steps:
@@ -91,7 +91,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true # it also checks the standard library
       - run: go install golang.org/x/vuln/cmd/govulncheck@latest
       - name: Check each published module with its own requirements
@@ -117,7 +117,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - if: runner.os == 'macOS'
         run: brew install bash # the system's bash 3.2 cannot source the completion script from a pipe
       - name: Build the published modules

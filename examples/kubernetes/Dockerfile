@@ -1,7 +1,7 @@
 # Build from the root of the repository. In your own, name your main package in place of ./examples/kubernetes.
 #
 #   docker build -f examples/kubernetes/Dockerfile -t registry.example/app:1 .
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY . .
 # The final image has no time zone files. timetzdata embeds them, for schedules with CRON_TZ.

@@ -30,7 +30,7 @@ services:
     build:
       context: ../..
       dockerfile_inline: |
-        FROM golang:1.26 AS build
+        FROM golang:1.27 AS build
         COPY . /src
         # The final image has no time zone files. timetzdata embeds them, for schedules with CRON_TZ.
         RUN cd /src && CGO_ENABLED=0 go build -tags timetzdata -o /service ./examples/service

@@ -126,7 +126,7 @@ func currentRequirements(t *testing.T) []byte {
 			lines[fmt.Sprintf("require %s %s\n", p.Module.Path, p.Module.Version)] = true
 		}
 	}
-	return []byte("module requirements\n\ngo 1.26.0\n\n" + strings.Join(slices.Sorted(maps.Keys(lines)), ""))
+	return []byte("module requirements\n\ngo 1.27.0\n\n" + strings.Join(slices.Sorted(maps.Keys(lines)), ""))
 }
 
 // checkout returns the source tree of a release. It uses the working tree's dependency versions,

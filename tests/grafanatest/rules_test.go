@@ -1,6 +1,7 @@
 package grafanatest
 
 import (
+	"log/slog"
 	"slices"
 	"testing"
 
@@ -14,7 +15,7 @@ import (
 // readRules returns the alert rules and the recording rules, as Prometheus reads them: it also runs their templates.
 func readRules(t *testing.T, s *server) (all []rulefmt.Rule) {
 	t.Helper()
-	file, errs := rulefmt.ParseFile("../../metrics/alerts.yaml", false, model.UTF8Validation, s.parser)
+	file, errs := rulefmt.ParseFile("../../metrics/alerts.yaml", false, model.UTF8Validation, s.parser, slog.New(slog.DiscardHandler))
 	require.Empty(t, errs)
 	for _, group := range file.Groups {
 		all = append(all, group.Rules...)

@@ -11,7 +11,7 @@ runs:
         [ "$GITHUB_REPOSITORY" = quorumlock/quorumlock ] || git fetch --tags https://github.com/quorumlock/quorumlock
     - uses: actions/setup-go@v6
       with:
-        go-version: "1.26"
+        go-version: "1.27"
         check-latest: true
         cache: false # its key would ignore the job, and only the first job to end would save its builds
     - uses: actions/cache@v4

@@ -55,7 +55,7 @@ func TestTypeErrorsAreFound(t *testing.T) {
 	testenv.SkipSlow(t)
 	dir := t.TempDir()
 	for name, text := range map[string]string{
-		"go.mod":             "module " + module + "\n\ngo 1.26.0\n",
+		"go.mod":             "module " + module + "\n\ngo 1.27.0\n",
 		"a.go":               "package a\n\nimport \"" + module + "/b\"\n\nfunc f() int { return b.Size }\n",
 		"a_darwin_test.go":   "package a\n\nfunc g() { notDeclared() }\n",
 		"b/b_unix.go":        "//go:build unix\n\npackage b\n\nvar Size int\n",
