@@ -141,8 +141,7 @@ func ExampleLockDelay() {
 		log.Fatal(err)
 	}
 	_, err := node.TryAcquire(ctx, "printer")
-	var held *quorumlock.HeldError
-	if errors.As(err, &held) {
+	if held, ok := errors.AsType[*quorumlock.HeldError](err); ok {
 		fmt.Println("held by nobody:", len(held.Holders) == 0)
 		fmt.Println("delayed:", held.Delayed)
 	}
@@ -179,8 +178,7 @@ func ExampleHeldError() {
 
 	must(node.Acquire(ctx, "import", quorumlock.Limit(3), quorumlock.Permits(2)))
 	_, err := node.TryAcquire(ctx, "import", quorumlock.Limit(3), quorumlock.Permits(2))
-	var held *quorumlock.HeldError
-	if errors.As(err, &held) {
+	if held, ok := errors.AsType[*quorumlock.HeldError](err); ok {
 		fmt.Printf("%q is %s: %d of %d permits are taken, %d wait\n", held.Name, held.Mode, held.Taken, held.Limit, held.Ahead)
 		for _, h := range held.Holders {
 			fmt.Println("by", h.Owner, "with slots", h.Slots)
@@ -254,8 +252,7 @@ func ExampleAdmin_ForceRelease() {
 		log.Fatal(err)
 	}
 	<-stuck.Done()
-	var revoked *quorumlock.RevokedError
-	if errors.As(stuck.Err(), &revoked) {
+	if revoked, ok := errors.AsType[*quorumlock.RevokedError](stuck.Err()); ok {
 		fmt.Printf("revoked by %s: %s\n", revoked.By, revoked.Reason)
 	}
 	next := must(node.Acquire(ctx, "report"))

@@ -50,8 +50,7 @@ func ExampleNode_TryAcquire() {
 		log.Fatal(err)
 	}
 	_, err = node.TryAcquire(ctx, "report")
-	var held *quorumlock.HeldError
-	if errors.As(err, &held) {
+	if held, ok := errors.AsType[*quorumlock.HeldError](err); ok {
 		fmt.Println("held by", held.Holders[0].Owner)
 	}
 	fmt.Println(hold.Release(ctx))

@@ -92,8 +92,7 @@ func (s *store) write(ctx context.Context, number int64, token fencing.Token, wo
 		_, err := tx.ExecContext(ctx, `INSERT INTO records (number, token, worker) VALUES (?, ?, ?)`, number, int64(token), int64(worker))
 		return err
 	})
-	var stale *fencing.StaleError
-	if errors.As(err, &stale) {
+	if stale, ok := errors.AsType[*fencing.StaleError](err); ok {
 		_, noted := s.db.ExecContext(ctx, `INSERT INTO refusals (token, newest, worker) VALUES (?, ?, ?)`,
 			int64(token), int64(stale.Admitted), int64(worker))
 		return errors.Join(err, noted)

@@ -162,12 +162,10 @@ func isConflict(err error) bool {
 	if errors.Is(err, sqlfence.ErrOutdatedSnapshot) {
 		return true
 	}
-	var pg *pgconn.PgError
-	if errors.As(err, &pg) {
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return pg.Code == "40001" || pg.Code == "40P01"
 	}
-	var my *mysql.MySQLError
-	if errors.As(err, &my) {
+	if my, ok := errors.AsType[*mysql.MySQLError](err); ok {
 		return my.Number == 1213 || my.Number == 1205 || my.Number == 1020
 	}
 	var lite *sqlite.Error

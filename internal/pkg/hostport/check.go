@@ -92,8 +92,8 @@ func splitHost(errorf func(string, ...any), field, addr string) (host string, ok
 	}
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
-		var addrErr *net.AddrError // unwrapped, because its message repeats the address unquoted
-		if errors.As(err, &addrErr) {
+		// The error is unwrapped, because its message repeats the address unquoted.
+		if addrErr, ok := errors.AsType[*net.AddrError](err); ok {
 			err = errors.New(addrErr.Err)
 		}
 		errorf("%s %q: must be host:port: %v", field, addr, err)
