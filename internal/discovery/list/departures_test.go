@@ -63,6 +63,7 @@ func TestSightingsKeepMembers(t *testing.T) {
 		{"a member is removed", clusterOf(1, 1, 1, 2), clusterOf(1, 2, 2, 3), []int{2, 3}},
 		{"another founder proposes", proposedBy(1, 1), proposedBy(2, 2), []int{1, 2}},
 		{"the same founder proposes", proposedBy(1, 1), proposedBy(2, 1), []int{1}},
+		{"a cluster runs at the founder's address", proposedBy(1, 1), clusterOf(2, 1, 1), []int{1, 1}},
 		{"a voter proposes", clusterOf(1, 1, 1), proposedBy(2, 1), []int{1, 1}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -113,4 +114,68 @@ func TestRecordedVoterOutlastsTheOpeningOfTheLog(t *testing.T) {
 	all.AddRecorded(voter)
 	all.SetMembers(clusterOf(1, 2, 2), c.Voters(), time.Hour)
 	require.Equal(t, addrs(2), all.Addresses(), "a later version of the cluster lacks the voter")
+}
+
+// An instance and a member at host 2 get the same answers.
+func TestWhatShowsTheAnswerOfAMember(t *testing.T) {
+	const now = time.Hour
+	c := clusterOf(1, 1, 2)
+	for _, tt := range []struct {
+		name     string
+		answers  []*List // which both have got
+		departed bool    // by the answer {1, 4}
+	}{
+		{"the answer names the member", []*List{listOf(now, 1, 2, 3)}, true},
+		{"the answer lacks the member, so it may be from before it", []*List{listOf(now, 1, 3)}, false},
+		{"the first answer stays", []*List{listOf(now, 1, 2, 3), listOf(now, 1, 2, 4)}, true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			all := make(Sightings)
+			all.SetMembers(c, c.Voters(), now)
+			for _, answer := range tt.answers {
+				all.Learn(reportOnMember(c, 2, report.Sighting{List: answer.Digest}), answer, now)
+			}
+			require.Equal(t, tt.departed, len(all.HiddenBy(listOf(now, 1, 4))) == 0)
+		})
+	}
+}
+
+func TestOnlyTheMemberSpeaksForItself(t *testing.T) {
+	const now = time.Hour
+	c := clusterOf(1, 1, 2, 3)
+	own := listOf(now, 1, 2, 3)
+	all := make(Sightings)
+	all.SetMembers(c, map[uint64]string{2: addr(2)}, now)
+	learn := func(from int, s report.Sighting) { all.Learn(reportOnMember(c, from, s), own, now) }
+	digest := func() string { return all.Report(c, own, now)[2].List }
+
+	learn(3, report.Sighting{Age: time.Minute, List: "relayed"})
+	require.Equal(t, "relayed", digest(), "it is better than none")
+	require.False(t, all.Members()[0].MayFound)
+
+	learn(2, report.Sighting{Age: time.Minute, List: "its own"})
+	learn(3, report.Sighting{Age: time.Second, List: "relayed"})
+	require.Equal(t, "its own", digest())
+	require.True(t, all.Members()[0].MayFound)
+	require.Empty(t, all.HiddenBy(listOf(now, 1, 3)), "a lower age from another instance is no restart")
+}
+
+// Replica IDs repeat between clusters.
+func TestReportHasOnlyTheMembersOfItsCluster(t *testing.T) {
+	const now = time.Hour
+	earlier := clusterOf(1, 1, 2)
+	later := clusterOf(2, 1, 3)
+	all := make(Sightings)
+	all.SetMembers(earlier, earlier.Voters(), 0)
+	all.SetMembers(later, later.Voters(), now)
+	require.Equal(t, map[uint64]report.Sighting{3: {}}, all.Report(later, listOf(now, 1, 3), now))
+	require.False(t, all.Knows(nil))
+}
+
+// reportOnMember returns a report from the voter at the given host, with its sighting of member 2.
+func reportOnMember(c *report.Cluster, host int, s report.Sighting) *report.Report {
+	r := reporttest.VoterReport(c, host)
+	r.ListedFor = time.Hour
+	r.Sightings = map[uint64]report.Sighting{2: s}
+	return r
 }

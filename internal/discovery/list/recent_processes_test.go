@@ -46,6 +46,19 @@ func TestOriginsOfOneAddressStayApart(t *testing.T) {
 	require.Empty(t, all)
 }
 
+func TestLatestTimeOfAnAddressCounts(t *testing.T) {
+	origins := []Origin{Promised, Recorded, OtherCluster}
+	all := make(RecentProcesses)
+	want := make(map[string]time.Duration)
+	for host := range 30 { // a map gives the origins of an address in any order
+		for i := range origins {
+			all.Add(addr(host), origins[(host+i)%len(origins)], time.Duration(i)*time.Second)
+		}
+		want[addr(host)] = 2 * time.Second
+	}
+	require.Equal(t, want, all.ListedAt())
+}
+
 // A time from the record of the former process is before the start of this process.
 func TestRecordedTimeMayBeNegative(t *testing.T) {
 	all := make(RecentProcesses)

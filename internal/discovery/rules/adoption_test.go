@@ -162,3 +162,17 @@ func TestDecideInvitation(t *testing.T) {
 		{"the sender hosts no replica", func(in *instance) { in.from(2).Replica = nil }, unmet(FollowsInviter)},
 	})
 }
+
+// For a merge, an only voter also demands what any instance demands for an adoption.
+func TestOnlyVoterMerges(t *testing.T) {
+	meetsAnotherOnlyVoter := func(in *instance) {
+		in.answer(1, 2)
+		in.follow(clusterOf(1, 1, 1))
+		in.leads(2, clusterOf(2, 1, 2))
+	}
+	check(t, meetsAnotherOnlyVoter, func(in *instance) bool { return mayMerge(in.State, in.latest(2)) }, []row[bool]{
+		{"they have the same list", nil, true},
+		{"the other list lacks this cluster", func(in *instance) { in.message(2).ListsYourCluster = false }, false},
+		{"a cache may explain that the lists differ", func(in *instance) { in.from(2).List = "another" }, false},
+	})
+}

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -100,6 +101,10 @@ func TestProofByAShortGap(t *testing.T) {
 		{"record_is_young", func(in *instance) { in.wait(times.ShortGap) }, unmet(RecordIsYoung)},
 		{"all_promise/an instance is silent", func(in *instance) { delete(in.inbox, 3) }, unmet(AllPromise)},
 		{"all_promise/a report is no promise", func(in *instance) { in.message(3).Promise = nil }, unmet(AllPromise)},
+		{"all_promise/an instance has stopped responding since", func(in *instance) {
+			in.deliver()
+			in.Peers[addr(3)].Err = errors.New("connection refused")
+		}, unmet(AllPromise)},
 		{"no_other_cluster", func(in *instance) { in.from(3).Cluster = proposedBy(2, 3) }, unmet(NoOtherCluster, 3)},
 		{"lists_agree", func(in *instance) { in.from(3).List = "another" }, unmet(ListsAgree, 3)},
 		{"members_are_gone/for the other instances", func(in *instance) { in.message(3).Promise.ListIsComplete = false }, unmet(MembersAreGone)},

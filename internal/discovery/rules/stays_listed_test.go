@@ -40,6 +40,10 @@ func TestProofByStaysListed(t *testing.T) {
 			in.inherit(time.Hour)
 		}, unmet(SandboxIsSame)},
 		{"sandbox_is_of_replica", func(in *instance) { in.inherit(-time.Minute) }, noListing}, // a process in the gap began the listing
+		{"sandbox_is_of_replica/no listing has begun", func(in *instance) {
+			in.inherit(time.Hour)
+			in.Listing = nil
+		}, noListing},
 		{"all_declare/this process", func(in *instance) {
 			in.StaysListed = false
 			in.inherit(time.Hour)
