@@ -32,9 +32,9 @@ func (in *Instance) restorationLocked(carryovers []*backup.Carryover) *backup.Re
 }
 
 // collectCarryover completes rule 4 of a founding: it erases the record, and waits until the hosted replica has stopped.
-// It then returns what this instance has of earlier clusters. grace is that of the new cluster.
-func (in *Instance) collectCarryover(ctx context.Context, grace time.Duration) (*backup.Carryover, error) {
-	err := in.eraseRecord()
+// It then returns what this instance has of earlier clusters. grace is that of the new cluster, and askedAt is for eraseRecord.
+func (in *Instance) collectCarryover(ctx context.Context, grace, askedAt time.Duration) (*backup.Carryover, error) {
+	err := in.eraseRecord(askedAt)
 	// The next process must know the old members and the founder, even if this process crashes right after it accepts.
 	_ = in.writeRecord() // recordLoop reports an error
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -39,18 +40,19 @@ func (in *Instance) maybeFoundLocked() {
 	in.state.Propose(now, c)
 	in.applyStateLocked()
 	ctx := in.lifetime.ctx
-	in.Go(func() { in.found(ctx, c, others, comparison) })
+	askedAt := in.state.List.AskedAt
+	in.Go(func() { in.found(ctx, c, others, askedAt, comparison) })
 }
 
 // found proposes c to the other instances, and starts its first replica if all accept. ctx ends if this instance gives
-// c up.
-func (in *Instance) found(ctx context.Context, c *report.Cluster, others []*report.Report, comparison *clockComparison) {
+// c up. askedAt is the uptime at which the judged answer was requested.
+func (in *Instance) found(ctx context.Context, c *report.Cluster, others []*report.Report, askedAt time.Duration, comparison *clockComparison) {
 	proposing, cancel := in.Clock.WithTimeout(ctx, in.times.Stuck)
 	defer cancel()
 	carryovers := make([]*backup.Carryover, 1+len(others))
 	var all errgroup.Group
 	all.Go(func() (err error) {
-		carryovers[0], err = in.collectCarryover(proposing, in.cfg.Grace)
+		carryovers[0], err = in.collectCarryover(proposing, in.cfg.Grace, askedAt)
 		return err
 	})
 	for i, r := range others {
@@ -92,23 +94,25 @@ func (in *Instance) found(ctx context.Context, c *report.Cluster, others []*repo
 // accept agrees to a proposal, unless something has changed since the founder's judgment. When it returns without an
 // error, the program's sessions have ended, and the hosted replica has stopped for good.
 func (in *Instance) accept(ctx context.Context, p *report.Proposal) (*backup.Carryover, error) {
-	if err := in.followProposal(p); err != nil {
+	askedAt, err := in.followProposal(p)
+	if err != nil {
 		return nil, err
 	}
-	return in.collectCarryover(ctx, p.Grace)
+	return in.collectCarryover(ctx, p.Grace, askedAt)
 }
 
-// followProposal leaves the instance's cluster for the proposed cluster, or returns why it refuses to.
-func (in *Instance) followProposal(p *report.Proposal) error {
+// followProposal leaves the instance's cluster for the proposed cluster, or returns why it refuses to. askedAt is the
+// uptime at which the instance requested the answer by which it has decided.
+func (in *Instance) followProposal(p *report.Proposal) (askedAt time.Duration, err error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	now := in.now()
 	if verdict := rules.DecideAcceptance(in.state, now, p); !verdict.Permits() {
-		return errors.New(in.view.Explain.Founding(verdict))
+		return 0, errors.New(in.view.Explain.Founding(verdict))
 	}
 	in.view.LogLoss(now, status.LostQuorum)
 	in.state.Accept(now, p.Cluster)
 	in.applyStateLocked()
 	in.view.LogJoining(p.Cluster.Voters()[report.FounderID])
-	return nil
+	return in.state.List.AskedAt, nil
 }

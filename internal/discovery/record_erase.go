@@ -3,13 +3,14 @@ package discovery
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 )
 
 // eraseRecord keeps later processes from resuming a replica that the instance has given up for a founding, or that it has
-// failed to find.
-func (in *Instance) eraseRecord() error {
+// failed to find. askedAt is the uptime at which it requested the answer by which it has agreed to the founding.
+func (in *Instance) eraseRecord(askedAt time.Duration) error {
 	w := &in.recorder
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -17,10 +18,7 @@ func (in *Instance) eraseRecord() error {
 		return in.Err()
 	}
 	orphansErr := in.eraseOrphanRecords()
-	ownErr := w.file.OpenUnread(in.dir)
-	if ownErr == nil {
-		ownErr = w.file.Erase()
-	}
+	ownErr := w.file.EraseAll(in.dir)
 	if ownErr == nil {
 		w.isResuming = false
 	}
@@ -28,18 +26,15 @@ func (in *Instance) eraseRecord() error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	erasure := rules.Erasure{
+		AskedAt:          askedAt,
 		OwnIsErased:      ownErr == nil,
 		Own:              w.file.Contents(),
 		OrphansAreErased: orphansErr == nil,
 	}
-	if rules.DecideErasure(in.state, erasure).Permits() {
-		return nil
+	if !rules.DecideErasure(in.state, erasure).Permits() {
+		return fmt.Errorf("its former replica could still be resumed, so repair its directory or replace the instance: %w", errors.Join(orphansErr, ownErr))
 	}
-	cause := ownErr
-	if in.state.StaysListed { // otherwise the orphans are not the reason
-		cause = errors.Join(orphansErr, ownErr)
-	}
-	return fmt.Errorf("its former replica could still be resumed, so repair its directory or replace the instance: %w", cause)
+	return nil
 }
 
 // eraseOrphanRecords erases the records in the temporary directories that this process has not taken over.

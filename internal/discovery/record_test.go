@@ -19,7 +19,7 @@ func TestWhatIsPutBackIsNotResumed(t *testing.T) {
 		path := filepath.Join(a.dir, dir.RecordName)
 		text, err := os.ReadFile(path)
 		require.NoError(t, err)
-		require.NoError(t, a.eraseRecord())
+		require.NoError(t, a.eraseRecord(a.Uptime()))
 		require.NoError(t, os.WriteFile(path, text, 0o600))
 		require.False(t, a.restart(0).resumes(1, 2))
 	})

@@ -25,7 +25,7 @@ type recorder struct {
 func (w *recorder) open(d *dir.Directory) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	_ = w.file.OpenUnread(d) // eraseRecord tries again, and reports the error
+	_ = w.file.OpenUnread(d) // eraseRecord reports what it cannot reach
 }
 
 func (w *recorder) close() (isResuming bool) {

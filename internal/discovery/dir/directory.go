@@ -124,6 +124,16 @@ func (d *Directory) ensureLocked() (err error) {
 	return err
 }
 
+// lockAgain locks a directory that was lost and has come back, unless a replica uses it.
+func (d *Directory) lockAgain() {
+	select {
+	case d.sem <- struct{}{}:
+		_ = d.ensureLocked() // LockedPath shows the result
+		<-d.sem
+	default:
+	}
+}
+
 // LockedPath returns the path of the directory, or "" if it was lost.
 func (d *Directory) LockedPath() string {
 	if l := d.locked.Load(); l != nil && l.lock.Held() {

@@ -127,8 +127,7 @@ func TestErasingReachesAnOrphanThatWasNotTakenOver(t *testing.T) {
 	require.NotNil(t, file.ReadFormer(d, own.Boot, time.Second))
 	require.True(t, file.Contents().HasReplica)
 
-	require.NoError(t, file.OpenUnread(d))
-	require.NoError(t, file.Erase())
+	require.NoError(t, file.EraseAll(d))
 	require.False(t, file.Contents().HasReplica)
 	r, err := ParseRecord(killed.path)
 	require.NoError(t, err)

@@ -138,7 +138,7 @@ func (d *Directory) OrphanRecord(o record.Owner) *record.Record {
 	return nil
 }
 
-// EraseOrphanRecords erases the records in orphans by which a restart of this process could resume a replica without a witness.
+// EraseOrphanRecords erases the records in orphans by which a restart of this process could resume a replica.
 func (d *Directory) EraseOrphanRecords(o record.Owner, netNamespace uint64) error {
 	if !d.isTemporary() {
 		return nil
@@ -150,7 +150,7 @@ func (d *Directory) EraseOrphanRecords(o record.Owner, netNamespace uint64) erro
 	for _, path := range paths {
 		r, err := ParseRecord(path)
 		if rules.MustEraseOrphan(r, o, netNamespace) {
-			err = os.Truncate(filepath.Join(path, RecordName), 0)
+			err = eraseRecordIn(path)
 		}
 		failures = errors.Join(failures, err)
 	}

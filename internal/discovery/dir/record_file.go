@@ -3,6 +3,7 @@ package dir
 import (
 	"encoding/json"
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -25,7 +26,7 @@ type RecordFile struct {
 func (f *RecordFile) Contents() rules.RecordContents { return f.contents }
 
 // ReadFormer returns the record that a former process has left in d, whoever that was, or nil. The record counts for
-// Contents until it is erased or replaced, even if this process cannot take it over.
+// Contents until EraseAll or Write succeeds, even if this process cannot take it over.
 func (f *RecordFile) ReadFormer(d *Directory, boot string, uptime time.Duration) *record.Record {
 	path := d.LockedPath()
 	if path == "" {
@@ -118,28 +119,42 @@ func (f *RecordFile) Erase() error {
 	if stamp, _ := stampPaths(f.dir, f.stamp); f.stamp != "" && fileVersion(stamp) == f.stamp {
 		_ = os.Remove(stamp) // only a copy of the record could still use it
 	}
-	if err := f.file.Truncate(0); err != nil {
-		return err
-	}
-	f.contents = rules.RecordContents{}
-	return nil
+	return f.file.Truncate(0)
 }
 
-// OpenUnread opens the file in d, unless a file is open already. Erase then reaches the record of a former process, even
-// if this process never takes it over.
-func (f *RecordFile) OpenUnread(d *Directory) error {
-	hasNothingToErase := d.isTemporary() && !f.contents.HasReplica // only an adopted orphan has a former record
-	if f.file != nil || hasNothingToErase {
+// EraseAll empties the open file, and the record in d. They differ if the directory was replaced, or if this process has
+// not taken its record over. It needs no free space.
+func (f *RecordFile) EraseAll(d *Directory) error {
+	err := f.Erase()
+	d.lockAgain()
+	switch path := d.LockedPath(); {
+	case path != "":
+		err = errors.Join(err, eraseRecordIn(path))
+	case f.file == nil && !d.isTemporary(): // Options.Dir may come back, but a lost temporary directory is replaced
+		err = removedError(d.path)
+	}
+	if err == nil {
+		f.contents = rules.RecordContents{}
+	}
+	return err
+}
+
+// eraseRecordIn empties the record in dir, if there is one.
+func eraseRecordIn(dir string) error {
+	err := os.Truncate(filepath.Join(dir, RecordName), 0)
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+	return err
+}
+
+// OpenUnread opens the file in Options.Dir. EraseAll then reaches the record of a former process, even if the directory is moved.
+func (f *RecordFile) OpenUnread(d *Directory) error {
 	path := d.LockedPath()
-	switch {
-	case path != "":
-		return f.open(path)
-	case d.isTemporary(): // d.path may change, so it needs the semaphore
-		return removedError("a directory in " + d.parent)
+	if d.isTemporary() || path == "" {
+		return nil
 	}
-	return removedError(d.path)
+	return f.open(path)
 }
 
 // Close closes the file, and keeps its record.

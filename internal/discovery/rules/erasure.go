@@ -32,19 +32,22 @@ func ContentsOfUnreadableRecord() RecordContents {
 	return RecordContents{HasReplica: true, HasFormerListing: true}
 }
 
-// MustEraseOrphan reports whether a restart of the process of owner could resume the replica of r without a witness.
-// r is from a temporary directory, and may be nil.
+// MustEraseOrphan reports whether a restart of the process of owner could resume the replica of r. r is from a temporary
+// directory, and may be nil.
 func MustEraseOrphan(r *record.Record, owner record.Owner, netNamespace uint64) bool {
-	if r == nil || r.Replica == nil || r.Listing == nil {
+	if r == nil || r.Replica == nil {
 		return false
 	}
-	// A pod may have several addresses.
-	isSamePod := r.Listing.NetNamespace == netNamespace && r.Owner.Cluster == owner.Cluster && r.Owner.Port() == owner.Port()
+	// A pod may have several addresses. Only a listing names the pod.
+	hasSameNamespace := r.Listing != nil && r.Listing.NetNamespace == netNamespace
+	isSamePod := hasSameNamespace && r.Owner.Cluster == owner.Cluster && r.Owner.Port() == owner.Port()
 	return isSamePod || r.Owner.Address == owner.Address
 }
 
 // An Erasure is the result of an instance's attempt to erase its records for a founding.
 type Erasure struct {
+	AskedAt time.Duration // the uptime at which the instance requested the answer by which it has agreed
+
 	OwnIsErased      bool           // the record in the instance's directory
 	Own              RecordContents // what that record may have, unless it is erased
 	OrphansAreErased bool           // its records in the temporary directories that this process has not taken over
@@ -59,13 +62,13 @@ func DecideErasure(s *state.State, e Erasure) Verdict {
 	if (s.StaysListed && !allAreErased) || ownMayBeProof {
 		return Verdict{Unmet: UnreadIsErased}
 	}
-	if e.OwnIsErased || !e.Own.HasReplica {
-		return permit()
-	}
 
-	// An answer from long after the record names every witness of that record, so the witnesses accept too.
+	// An answer from long after a record names every witness of that record, so the witnesses accept too.
 	// The uptime may stand still in a suspension, which only makes this difference smaller than the real one.
-	if s.List.AskedAt-e.Own.WrittenAt < timing.WitnessesListed {
+	mayLackWitness := func(writtenAt time.Duration) bool { return e.AskedAt-writtenAt < timing.WitnessesListed }
+	ownNeedsWait := !e.OwnIsErased && e.Own.HasReplica && mayLackWitness(e.Own.WrittenAt)
+	orphanNeedsWait := !e.OrphansAreErased && mayLackWitness(s.AddressSince()) // its process had the address before
+	if ownNeedsWait || orphanNeedsWait {
 		return Verdict{Unmet: AcceptingErases}
 	}
 	return permit()

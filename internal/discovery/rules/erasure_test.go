@@ -12,7 +12,10 @@ import (
 
 func TestDecideErasure(t *testing.T) {
 	var erasure Erasure
-	rule := func(in *instance) outcome { return outcomeOf(DecideErasure(in.State, erasure)) }
+	rule := func(in *instance) outcome {
+		erasure.AskedAt = in.List.AskedAt
+		return outcomeOf(DecideErasure(in.State, erasure))
+	}
 	allAreErased := func(in *instance) {
 		in.answer(1, 2)
 		erasure = Erasure{OwnIsErased: true, OrphansAreErased: true, Own: RecordContents{HasReplica: true, WrittenAt: in.now.Uptime}}
@@ -23,7 +26,14 @@ func TestDecideErasure(t *testing.T) {
 			in.StaysListed = true
 			erasure.Own.HasFormerListing = true
 		}, permitted},
-		{"an orphan is left", func(in *instance) { erasure.OrphansAreErased = false }, permitted},
+		{"the answer names every witness of an orphan", func(in *instance) {
+			in.answerFor(timing.WitnessesListed, 1, 2)
+			erasure.OrphansAreErased = false
+		}, permitted},
+		{"accepting_erases/an orphan", func(in *instance) {
+			in.answerFor(timing.WitnessesListed-1, 1, 2)
+			erasure.OrphansAreErased = false
+		}, unmet(AcceptingErases)},
 		{"unread_is_erased/an orphan", func(in *instance) {
 			in.StaysListed = true
 			erasure.OrphansAreErased = false
@@ -83,7 +93,11 @@ func TestMustEraseOrphan(t *testing.T) {
 	}{
 		{"the same pod at another address", func(*record.Record) {}, true},
 		{"no replica", func(r *record.Record) { r.Replica = nil }, false},
-		{"no listing", func(r *record.Record) { r.Listing = nil }, false},
+		{"no listing at another address", func(r *record.Record) { r.Listing = nil }, false},
+		{"no listing at the same address", func(r *record.Record) {
+			r.Listing = nil
+			r.Owner.Address = owner.Address
+		}, true},
 		{"another pod", func(r *record.Record) { r.Listing.NetNamespace++ }, false},
 		{"another cluster", func(r *record.Record) { r.Owner.Cluster = "other" }, false},
 		{"another port", func(r *record.Record) { r.Owner.Address = "[fd00::1]:7101" }, false},

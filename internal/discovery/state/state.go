@@ -36,19 +36,20 @@ type State struct {
 	Config
 
 	// Only transitions.go changes these fields. Most have a method of the same name, which describes them.
-	phase       Phase
-	revision    uint64
-	generation  uint64
-	address     string
-	listed      listedTimes
-	absentAt    time.Duration
-	following   following
-	quorumAt    time.Duration
-	resumption  *Resumption
-	replica     *Replica
-	predecessor string // ID of the cluster that it gave up for a founding, until it follows a cluster that runs
-	replaced    string
-	foundings   uint64
+	phase        Phase
+	revision     uint64
+	generation   uint64
+	address      string
+	addressSince time.Duration
+	listed       listedTimes
+	absentAt     time.Duration
+	following    following
+	quorumAt     time.Duration
+	resumption   *Resumption
+	replica      *Replica
+	predecessor  string // ID of the cluster that it gave up for a founding, until it follows a cluster that runs
+	replaced     string
+	foundings    uint64
 
 	// What the instance has heard. Answers go through RecordAnswer, and reports through Hear and Learn.
 	List      *list.List
@@ -102,6 +103,9 @@ func (s *State) Generation() uint64 { return s.generation }
 
 // Address returns the address of the instance, or "" until the instance has found one.
 func (s *State) Address() string { return s.address }
+
+// AddressSince returns the uptime at which the instance took its address.
+func (s *State) AddressSince() time.Duration { return s.addressSince }
 
 // AbsentAt returns when the instance was last unlisted or paused, and so may have missed a founding.
 func (s *State) AbsentAt() time.Duration { return s.absentAt }

@@ -178,6 +178,7 @@ func (s *State) SetAddress(now Time, address string) {
 		s.leaveAddress(now)
 	}
 	s.address = address
+	s.addressSince = now.Uptime
 	delete(s.Peers, address)
 	s.revision++
 }
