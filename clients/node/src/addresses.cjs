@@ -55,4 +55,4 @@ class Addresses {
   }
 }
 
-module.exports = { Addresses };
+exports.Addresses = Addresses;

@@ -74,4 +74,5 @@ function onAbort(signal, listener) {
   };
 }
 
-module.exports = { Cancellation, onAbort };
+exports.Cancellation = Cancellation;
+exports.onAbort = onAbort;

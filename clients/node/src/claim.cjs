@@ -212,4 +212,6 @@ class NumberedClaim {
   }
 }
 
-module.exports = { SESSION_ENDED, FORCED_OUT, NumberedClaim };
+exports.SESSION_ENDED = SESSION_ENDED;
+exports.FORCED_OUT = FORCED_OUT;
+exports.NumberedClaim = NumberedClaim;

@@ -193,4 +193,4 @@ function claimOf({ client, token, mode, slots, value, since }) {
   return { client, token: BigInt(token), mode: mode.replace("MODE_", "").toLowerCase(), slots, value, since: new Date(since) };
 }
 
-module.exports = { Client };
+exports.Client = Client;

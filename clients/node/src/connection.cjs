@@ -109,4 +109,4 @@ function connectTCP(options) {
   return net.connect({ ...options, host: name, autoSelectFamily: false, lookup: (_, __, done) => done(null, host, family) });
 }
 
-module.exports = { Connection };
+exports.Connection = Connection;

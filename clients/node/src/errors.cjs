@@ -39,4 +39,11 @@ class ClosedError extends QuorumlockError {
   name = "ClosedError";
 }
 
-module.exports = { QuorumlockError, InvalidError, HeldError, LostError, UnavailableError, DeniedError, RefusedError, ClosedError };
+exports.QuorumlockError = QuorumlockError;
+exports.InvalidError = InvalidError;
+exports.HeldError = HeldError;
+exports.LostError = LostError;
+exports.UnavailableError = UnavailableError;
+exports.DeniedError = DeniedError;
+exports.RefusedError = RefusedError;
+exports.ClosedError = ClosedError;

@@ -14,4 +14,4 @@ class Failure extends Error {
   }
 }
 
-module.exports = { Failure };
+exports.Failure = Failure;

@@ -88,4 +88,4 @@ class SessionKeeper {
   }
 }
 
-module.exports = { SessionKeeper };
+exports.SessionKeeper = SessionKeeper;

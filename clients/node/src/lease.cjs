@@ -86,4 +86,4 @@ class Lease {
   }
 }
 
-module.exports = { Lease };
+exports.Lease = Lease;

@@ -100,4 +100,4 @@ class Replica {
   }
 }
 
-module.exports = { Replica };
+exports.Replica = Replica;

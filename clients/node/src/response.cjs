@@ -119,4 +119,4 @@ class Response {
   }
 }
 
-module.exports = { Response };
+exports.Response = Response;

@@ -85,4 +85,4 @@ class Session {
   }
 }
 
-module.exports = { Session };
+exports.Session = Session;

@@ -70,4 +70,6 @@ function sleep(delay, options) {
   return new Promise((resolve) => new Timer(delay, resolve, options));
 }
 
-module.exports = { POLL, sleep, Timer };
+exports.POLL = POLL;
+exports.sleep = sleep;
+exports.Timer = Timer;

@@ -172,4 +172,7 @@ class Transport {
   }
 }
 
-module.exports = { CALL_TIMEOUT, FAILOVER_TIME, PROBE, Transport };
+exports.CALL_TIMEOUT = CALL_TIMEOUT;
+exports.FAILOVER_TIME = FAILOVER_TIME;
+exports.PROBE = PROBE;
+exports.Transport = Transport;

@@ -82,4 +82,5 @@ class WaitLimiter {
 /** All clients share it, as they share the descriptors. */
 const waits = new WaitLimiter();
 
-module.exports = { EVICTED, waits };
+exports.EVICTED = EVICTED;
+exports.waits = waits;
