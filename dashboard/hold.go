@@ -199,6 +199,9 @@ func (c *holdConn) serve(ctx context.Context) {
 			"the lease is %v: must be at most %v with Options.Discover, since a new cluster waits only that long for old locks", c.lease, limit)})
 		return
 	}
+	// The first response must precede readLoop. After "Expect: 100-continue", net/http writes no header while a read
+	// waits, and the client sends nothing more until it has the header.
+	c.write(api.HoldAnswer{State: api.HoldWaiting})
 	c.readDone = make(chan struct{})
 	go c.readLoop(ctx)
 	acquireCtx, cancel := context.WithCancel(ctx)
@@ -223,7 +226,6 @@ func (c *holdConn) run(granted chan acquireResult, cancel func()) (final api.Hol
 		}
 		c.closeSession(res)
 	}()
-	c.write(api.HoldAnswer{State: api.HoldWaiting})
 	for {
 		select {
 		case m, ok := <-c.messages:

@@ -98,6 +98,16 @@ func (p *probe) start(cmd *exec.Cmd) *bufio.Scanner {
 	return bufio.NewScanner(out)
 }
 
+// firstLine starts cmd, which runs the given command line, and returns the first line of its output.
+func (p *probe) firstLine(line string, cmd *exec.Cmd) string {
+	out := p.start(cmd)
+	if !out.Scan() {
+		err := cmd.Wait()
+		p.t.Fatalf("%s has printed nothing: %v: %s", line, err, cmd.Stderr)
+	}
+	return out.Text()
+}
+
 // run records the exit code and the JSON of a command, unless this release lacks the command.
 func (p *probe) run(want int, line string) {
 	if slices.Contains(p.commands, strings.Fields(line)[0]) {

@@ -93,6 +93,9 @@ func build(t *testing.T, tree string) programs {
 			files = append(files, filepath.Join(source, optional.file))
 		}
 	}
+	if tree != workingTree {
+		files = append(files, filepath.Join(source, "header_first.go"))
+	}
 	for executable, sources := range map[string][]string{p.tool: {"./cmd/quorumlock"}, p.server: files} {
 		require.NoError(t, gobuild.Program{Dir: tree, Env: []string{"GOWORK="}, Args: sources}.Build(executable))
 	}

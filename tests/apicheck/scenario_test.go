@@ -175,9 +175,7 @@ func probeRun(p *probe) {
 
 	const line = "run lost -- sh -c $PRINT_TOKEN"
 	cmd := p.command(line)
-	out := p.start(cmd)
-	require.True(p.t, out.Scan(), "%s: the command did not start", line)
-	p.vars["TOKEN"] = out.Text()
+	p.vars["TOKEN"] = p.firstLine(line, cmd)
 	p.request(200, `POST /dashboard/force-release {"by":"ops","reason":"test","name":"lost","token":"$TOKEN"}`)
 	p.recordExit(124, line, cmd, cmd.Wait())
 }
@@ -189,7 +187,7 @@ func holdLock(p *probe, name string) (unlock func()) {
 	cmd := p.command(line)
 	stdin, err := cmd.StdinPipe()
 	require.NoError(p.t, err)
-	require.True(p.t, p.start(cmd).Scan(), "%s: the command did not start", line)
+	p.firstLine(line, cmd)
 	return func() {
 		require.NoError(p.t, stdin.Close())
 		p.recordExit(0, line, cmd, cmd.Wait())

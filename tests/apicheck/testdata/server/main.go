@@ -28,6 +28,9 @@ var remoteHandler func(*quorumlock.Node) http.Handler
 // startJobs runs a scheduled job and an election. It is set by cron.go, for releases that have election.Cron.
 var startJobs = func(*quorumlock.Node) (stop func()) { return func() {} }
 
+// wrapDashboard is set by header_first.go, for releases.
+var wrapDashboard = func(h http.Handler) http.Handler { return h }
+
 func main() {
 	o := quorumlock.Options{
 		ReplicaID: 1, Zone: "a", ElectionTimeout: 300 * time.Millisecond, SessionTTL: 5 * time.Minute,
@@ -44,9 +47,9 @@ func main() {
 	populate(node)
 
 	mux := http.NewServeMux()
-	mux.Handle("/dashboard/", http.StripPrefix("/dashboard", dashboard.New(node, dashboard.Options{
+	mux.Handle("/dashboard/", http.StripPrefix("/dashboard", wrapDashboard(dashboard.New(node, dashboard.Options{
 		MaxHolds: 1024, ChangeMembers: true, Authorize: func(*http.Request, dashboard.Action) error { return nil },
-	})))
+	}))))
 	if remoteHandler != nil {
 		mux.Handle("/remote/", http.StripPrefix("/remote", remoteHandler(node)))
 	}
