@@ -120,6 +120,7 @@ func TestServersReadTimeoutBoundsABody(t *testing.T) {
 		require.Equal(t, http.StatusGatewayTimeout, a.StatusCode)
 		require.True(t, a.Close)
 		require.Equal(t, time.Minute, time.Since(began))
+		<-time.After(time.Second) // net/http lingers on a connection with an unread body, and must end within the bubble
 	})
 }
 

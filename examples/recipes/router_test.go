@@ -37,6 +37,8 @@ type site struct {
 // withSite runs a test on simulated time, with the timeouts of production.
 func withSite(t *testing.T, test func(*testing.T, *site)) {
 	synctest.Test(t, func(t *testing.T) {
+		// net/http lingers on a connection with an unread body, and must end within the bubble.
+		t.Cleanup(func() { <-time.After(time.Second) })
 		s := &site{t: t, hosts: make(map[uint64]*simnet.Host)}
 		s.Cluster = locktest.New(t, locktest.Config{Instances: 3, Options: func(o *quorumlock.Options) {
 			o.ElectionTimeout, o.SessionTTL = time.Second, quorumlock.DefaultSessionTTL
