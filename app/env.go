@@ -18,6 +18,9 @@ import (
 //
 //	QUORUMLOCK_DISCOVER  a name that has the addresses of all instances, and a port, for [quorumlock.DNS]: app-peers:7000
 //
+// Instances with fixed addresses can list those instead, as in 10.0.0.1:7000,10.0.0.2:7000,10.0.0.3:7000. Each entry of
+// such a list is one instance. Give every instance the same list, and read [how to change it] before you do so.
+//
 // In Kubernetes, also set QUORUMLOCK_STAYS_LISTED=true for Options.StaysListed. It is read only with QUORUMLOCK_DISCOVER.
 //
 // In production, authenticate the peers with one of the first two variables. Neither may be empty if it is set:
@@ -63,7 +66,8 @@ import (
 // list that names only this replica, because each such process is a separate cluster with its own locks. Development
 // mode is therefore never the default: it is an error if no variable is set. Errors match quorumlock.ErrOptions.
 //
-// [manual membership]: https://github.com/quorumlock/quorumlock/blob/main/docs/REFERENCE.md#manual-membership
+// [how to change it]: https://github.com/quorumlock/quorumlock/blob/main/docs/DISCOVERY.md#a-fixed-list
+// [manual membership]: https://github.com/quorumlock/quorumlock/blob/main/docs/PEERS.md#manual-membership
 func FromEnv(getenv func(string) string) (quorumlock.Options, error) {
 	if err := checkSecretNames(os.Environ(), getenv); err != nil {
 		return quorumlock.Options{}, fmt.Errorf("%w: %w", quorumlock.ErrOptions, err)
@@ -154,10 +158,10 @@ func (env environment) options() (o quorumlock.Options, err error) {
 	return o, err
 }
 
-// setDiscover sets the options of an instance that looks up name.
-func (env environment) setDiscover(o *quorumlock.Options, name, address string) (err error) {
-	if err := hostport.CheckResolvable("QUORUMLOCK_DISCOVER", name); err != nil {
-		return fmt.Errorf("%w. It is one name that has the addresses of all instances, and their port, as in app-peers:7000", err)
+// setDiscover sets the options of an instance. discover is the value of QUORUMLOCK_DISCOVER.
+func (env environment) setDiscover(o *quorumlock.Options, discover, address string) (err error) {
+	if o.Discover, err = parseDiscover(discover, address); err != nil {
+		return err
 	}
 	for _, other := range []string{"PEERS", "MEMBERS"} {
 		if on, boolErr := typed.Bool(env.value(other)); env.hasEntries(other) && (on || boolErr != nil) {
@@ -174,7 +178,7 @@ func (env environment) setDiscover(o *quorumlock.Options, name, address string) 
 			return fmt.Errorf("QUORUMLOCK_STAYS_LISTED: %w", err)
 		}
 	}
-	o.Discover, o.Address = quorumlock.DNS(name), address
+	o.Address = address
 	if o.Dir, err = env.path("DIR"); err == nil && !o.Join { // as with Peers, the file may be gone by then
 		o.Restore, err = env.path("RESTORE")
 	}
