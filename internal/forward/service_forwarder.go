@@ -69,8 +69,9 @@ type serviceAttempt struct {
 	err      error
 }
 
-// Forward has a voter's HostedReplica.Call serve a request, and returns the output. It asks each voter at most once, and calls
-// request just before. If none answers, the error matches ErrNoQuorum or is that of ctx.
+// Forward sends a request to a voter, whose HostedReplica.Call serves it, and returns the voter's response. It tries each
+// voter at most once, and calls request to build the message just before each attempt. If no voter responds, the error
+// matches ErrNoQuorum or ctx.Err().
 func (f *ServiceForwarder) Forward(ctx context.Context, retry Retry, request func() (json.RawMessage, error)) (json.RawMessage, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

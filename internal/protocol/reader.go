@@ -35,7 +35,7 @@ func PreferNotable(ctx context.Context) context.Context {
 	return context.WithValue(ctx, notableKey{}, true)
 }
 
-// NotablePreferred reports whether ctx comes from PreferNotable.
+// NotablePreferred reports whether ctx has the hint of PreferNotable, which lets a watch limit its first snapshot.
 func NotablePreferred(ctx context.Context) bool { return ctx != nil && ctx.Value(notableKey{}) != nil }
 
 type oneLockKey struct{}

@@ -46,7 +46,8 @@ type answerHistory struct {
 	latestAt time.Duration // when it was last returned
 }
 
-// record takes in an answer. An earlier one stays the latest for at most patience after it was last returned.
+// record adds an answer to the history. A cache can return an older answer after a newer answer. The newer answer then
+// remains h.latest, until the duration patience has passed since Discover last returned it.
 func (h *answerHistory) record(answer []string, askedAt, patience time.Duration) {
 	if h.named == nil || askedAt-h.askedAt > timing.MaxAnswerAge {
 		*h = answerHistory{named: make(map[string]*listedTimes), consistentSince: askedAt}

@@ -45,7 +45,8 @@ func (r *Replica) bindDiskIDs(bindings map[uint64][16]byte) error {
 		return fmt.Errorf("%w: %w", errs.ErrDirectory, err)
 	}
 	if len(replaced) > 0 {
-		r.logger.Warn("replaced recorded disk IDs with the bindings from the log", "replicas", sortedIDs(replaced))
+		r.logger.Warn("disconnecting a process that uses a replica's ID with the wrong directory; this replica needs no action, "+
+			"but stop that process if it still runs", "replicas", sortedIDs(replaced))
 		r.peers.Disconnect(replaced)
 		// Evict dials each of these peers once more, only to tell the peer that its replica ID is bound to another
 		// disk.
