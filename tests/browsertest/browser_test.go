@@ -25,8 +25,6 @@ import (
 	"github.com/quorumlock/quorumlock/tests/internal/gobuild"
 )
 
-var screenshots = flag.String("screenshots", "", "write the pictures of the README into this directory")
-
 var running = flag.String("url", "", "look at an example that runs already: what it printed")
 
 // patience bounds what a test waits for.
@@ -449,50 +447,4 @@ func (b *browser) await(selector string) {
 	ctx, cancel := context.WithTimeoutCause(b.ctx, patience, errors.New("waited for "+selector))
 	defer cancel()
 	require.NoError(b.t, chromedp.Do(ctx, chromedp.WaitVisible(selector)))
-}
-
-// With -screenshots it draws the README's pictures.
-func TestScreenshots(t *testing.T) {
-	if *screenshots == "" {
-		t.Skip("-screenshots says where to")
-	}
-	b := openBrowser(t)
-	total := 0
-	for _, s := range []struct {
-		file, page, scheme string
-		width, height      int64
-		isLive             bool
-	}{
-		{"dashboard-cluster", "cluster", "light", 1120, 1380, false},
-		{"dashboard-locks", "locks?limit=14", "light", 1120, 800, false},
-		{"dashboard-lock", "lock?name=invoice/4712", "dark", 1120, 830, false},
-		{"dashboard-live", "live?prefix=task/", "light", 1120, 640, true},
-		{"dashboard-phone", "lock?name=invoice/4712", "dark", 390, 820, false},
-		{"dashboard-degraded", "cluster", "light", 1120, 1270, false},
-	} {
-		if s.file == "dashboard-degraded" {
-			*running = "" // that cluster is well
-			b.url = serve(t, "-replicas", "5", "-down", "1")
-			b.look(s.page, s.scheme, s.width, s.height)
-			b.await(`.when ~ td a[href$="5.1.1"]`) // what it held is lost
-		}
-		b.look(s.page, s.scheme, s.width, s.height)
-		if s.page == "cluster" {
-			b.run(chromedp.Poll[chromedp.Void](`document.querySelector("#latency .line")?.getAttribute("d").split("H").length > 8`, // intervals
-				chromedp.WithPollingTimeout(patience)))
-		}
-		if s.isLive {
-			b.await("#feed li:nth-child(12)")
-			b.await("#feed li.lost:nth-child(-n+9)")
-			b.run(chromedp.Click("#pause"))
-		}
-		png, err := chromedp.Run(b.ctx, chromedp.CaptureScreenshot())
-		require.NoError(t, err)
-		small, err := shrink(png)
-		require.NoError(t, err)
-		total += len(small)
-		require.NoError(t, os.WriteFile(filepath.Join(*screenshots, s.file+".png"), small, 0o644))
-		fmt.Println(s.file, len(png), len(small))
-	}
-	require.Less(t, total, 350_000)
 }
