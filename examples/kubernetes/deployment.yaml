@@ -1,5 +1,6 @@
 # Any number of identical pods that lock through each other, with no volumes to keep. docs/KUBERNETES.md
 # is the manual. Change the image, the resources and the name "app", also in the variables.
+# Create the Secret "app-peers" before you apply this file.
 apiVersion: v1
 kind: Service
 metadata:
@@ -8,10 +9,10 @@ metadata:
 spec:
   clusterIP: None # headless: the name resolves to the addresses of all pods
   publishNotReadyAddresses: true # also to those that start or stop; safety depends on this
-  # It must match every pod that runs the library, also those of an earlier manifest. Add "quorumlock: peer" if all of
-  # them have that label, as before the first start. Pods without the library are then not listed.
-  # A service that takes a lock before it opens its HTTP port needs this to replace such pods.
-  selector: {app: app}
+  # The second label leaves out pods without the library, such as those of a Job, which would block a bootstrap.
+  # If your pods already take locks, ALL OF THEM NEED THAT LABEL FIRST, or a second cluster starts.
+  # See "If your pods already take locks" in docs/KUBERNETES.md.
+  selector: {app: app, quorumlock: peer}
   ports:
     - {name: peers, port: 7000, targetPort: peers}
 ---
@@ -26,7 +27,7 @@ spec:
     - {name: http, port: 80, targetPort: http}
 ---
 # Only the pods need the peers' port. Without a secret, whoever reaches it can take any lock.
-# This also blocks the tunnel port of a service mesh. Read docs/MESHES.md before you open that port.
+# This also blocks the tunnel port of a service mesh. Read "Service meshes" in docs/KUBERNETES.md before you open it.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -61,7 +62,7 @@ kind: Deployment
 metadata:
   name: app
 spec:
-  replicas: 5 # any number; three survive the loss of one machine, and five the loss of two
+  replicas: 3 # any number; three survive the loss of one machine, and five the loss of two
   minReadySeconds: 15 # a version that crashes within this time replaces no pod
   strategy:
     rollingUpdate: {maxUnavailable: 0}
@@ -112,16 +113,15 @@ spec:
             - {name: QUORUMLOCK_DISCOVER, value: "app-peers:7000"}
             # "app-peers" lists a pod while its container restarts, so a voter can resume from its log after any backoff.
             # That is false if anything takes a pod out of that Service and puts it back, as by changing its labels.
-            # Remove the variable then, or a second cluster can start. Releases without this option ignore it.
+            # Remove the variable then, or a second cluster can start.
             - {name: QUORUMLOCK_STAYS_LISTED, value: "true"}
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-            # A rolling update cannot change the name. If your pods already run without this variable, leave it out.
+            # Choose the name once, because a rolling update cannot change it.
             - {name: QUORUMLOCK_CLUSTER, value: app.$(NAMESPACE)}
-            # Create this Secret before the first start. If your pods already run without it, follow docs/SECURITY.md.
-            # Without the Secret, the peer port has no authentication. So remove "optional" here once the Secret exists.
+            # No pod starts without this Secret. If your pods already take locks without it, follow "Turn it on" in docs/SECURITY.md.
             - name: QUORUMLOCK_SECRET
-              valueFrom: {secretKeyRef: {name: app-peers, key: secret, optional: true}}
+              valueFrom: {secretKeyRef: {name: app-peers, key: secret}}
             - name: QUORUMLOCK_ALLOW_PLAINTEXT # this key exists only while you turn the secret on or off
               valueFrom: {secretKeyRef: {name: app-peers, key: allow-plaintext, optional: true}}
             - name: QUORUMLOCK_ZONE # optional; empty before Kubernetes 1.35, where pods have no such label

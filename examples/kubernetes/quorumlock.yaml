@@ -1,5 +1,5 @@
 # Five replicas with volumes, and workers that lock through them. It runs on one node; kustomization.yaml spreads it over
-# three zones. docs/STATEFULSET.md is the manual. Change the image, the storage and the resources.
+# three zones. docs/PEERS.md is the manual. Change the image, the storage and the resources.
 apiVersion: v1
 kind: Service
 metadata:
@@ -132,10 +132,9 @@ spec:
               value: >-
                 app-0.app-replicas:7000, app-1.app-replicas:7000, app-2.app-replicas:7000,
                 app-3.app-replicas:7000, app-4.app-replicas:7000
-            # Create this Secret before the first start. If your pods already run without it, follow docs/SECURITY.md.
-            # Without the Secret, the peer port has no authentication. So remove "optional" here once the Secret exists.
+            # No pod starts without this Secret. If your pods already take locks without it, follow "Turn it on" in docs/SECURITY.md.
             - name: QUORUMLOCK_SECRET
-              valueFrom: {secretKeyRef: {name: app-peers, key: secret, optional: true}}
+              valueFrom: {secretKeyRef: {name: app-peers, key: secret}}
             - name: QUORUMLOCK_ALLOW_PLAINTEXT # this key exists only while you turn the secret on or off
               valueFrom: {secretKeyRef: {name: app-peers, key: allow-plaintext, optional: true}}
             - name: QUORUMLOCK_ZONE # from Kubernetes 1.35 on; before, the pod has no such label and this is empty

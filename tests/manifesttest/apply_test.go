@@ -4,6 +4,7 @@ package manifesttest
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"regexp"
@@ -43,6 +44,12 @@ stringData: {OPERATOR_TOKEN: secret, KUBERNETES_SERVICE_HOST: ` + nameServerHost
 ---
 `
 
+// The selector of the Service "app-peers", as a pattern, and a selector that also lists pods without the label.
+const (
+	narrowSelector = `selector: \{app: app, quorumlock: peer\}`
+	wideSelector   = "selector: {app: app}"
+)
+
 func (d *deployment) manifest() string {
 	text, err := os.ReadFile(exampleDir + "/deployment.yaml")
 	require.NoError(d, err)
@@ -66,7 +73,7 @@ func (d *deployment) edit(manifest, pattern, replacement string) string {
 // adapt gives a manifest the deployment's size and image, and requests that let all tests share a node.
 func (d *deployment) adapt(manifest string) string {
 	d.Helper()
-	manifest = d.edit(manifest, "replicas: 5", fmt.Sprint("replicas: ", d.replicas))
+	manifest = d.edit(manifest, `replicas: \d+`, fmt.Sprint("replicas: ", d.replicas))
 	manifest = d.edit(manifest, appImage, d.image)
 	manifest = d.edit(manifest, "cpu: 100m, memory: 128Mi", "cpu: 15m, memory: 32Mi")
 	if !d.usesLibrary() {
@@ -134,15 +141,61 @@ func (d *deployment) applyOverLastRelease() {
 	}
 }
 
-// stallOverRelease starts the manifest of unnamedRelease with an image, and applies the present one as it is. The new pods have another
-// cluster name, so they must wait and say why. It returns the old pods.
-func (d *deployment) stallOverRelease(image string) map[string]core.Pod {
-	d.image = image
+// applyOverUnnamedRelease first applies the present manifest as it is, which must start no pod. It then follows the manual
+// for pods that already take locks: it keeps the selector and the cluster's name, and turns the secret on.
+func (d *deployment) applyOverUnnamedRelease() {
+	d.deletePeersSecret()
+	d.image = unnamedImage
 	d.apply(d.releasedManifest(unnamedRelease))
-	d.settle()
-	old, _ := d.pods()
-	<-time.After(minReadyTime + 2*time.Second) // by the new manifest, younger pods are not available, and Kubernetes need not spare them
+	old := d.awaitAvailable()
+	began := time.Now()
 	d.image = appImage
+	d.apply(d.manifest())
+	d.await("a new pod waits for the Secret", func() bool {
+		pods, _ := d.pods()
+		return slices.ContainsFunc(slices.Collect(maps.Values(pods)), lacksSecret)
+	})
+	d.requireKept(old)
+
+	adapted := d.edit(d.manifest(), narrowSelector, wideSelector)
+	adapted = d.edit(adapted, `.*name: QUORUMLOCK_CLUSTER.*\n`, "")
+	d.apply(adapted)
+	d.await("the pod with the other cluster name is gone", func() bool {
+		pods, _ := d.pods()
+		return !slices.ContainsFunc(slices.Collect(maps.Values(pods)), hasClusterName)
+	})
+	d.shell(".", d.commands(securityPage, "Turn it on")[0])
+	d.settle()
+	d.shell(".", d.commands("docs/KUBERNETES.md", "If your pods already take locks")[0])
+	d.awaitJobs()
+	require.Len(d, d.lookUp("app-peers"), d.replicas)
+	require.Less(d, slices.Max(d.history().pauses(began)), time.Second)
+}
+
+func lacksSecret(p core.Pod) bool {
+	return slices.ContainsFunc(p.Status.ContainerStatuses, func(s core.ContainerStatus) bool {
+		return s.State.Waiting != nil && strings.Contains(s.State.Waiting.Message, `secret "app-peers" not found`)
+	})
+}
+
+func hasClusterName(p core.Pod) bool {
+	return environment(p.Spec.Containers[0])["QUORUMLOCK_CLUSTER"] != ""
+}
+
+// awaitAvailable waits until the pods have settled, and until the present manifest would count them as available.
+// Kubernetes need not spare younger pods. It returns the pods.
+func (d *deployment) awaitAvailable() map[string]core.Pod {
+	d.settle()
+	pods, _ := d.pods()
+	<-time.After(minReadyTime + 2*time.Second)
+	return pods
+}
+
+// stallOnRename starts pods without a cluster name, and applies the manifest. The new pods have another name, so they must
+// wait and say why. It returns the old pods.
+func (d *deployment) stallOnRename() map[string]core.Pod {
+	d.apply(d.edit(d.manifest(), `.*name: QUORUMLOCK_CLUSTER.*\n`, ""))
+	old := d.awaitAvailable()
 	d.apply(d.manifest())
 	d.await("each new pod says that the names differ", func() bool {
 		pods, _ := d.pods()
@@ -154,12 +207,6 @@ func (d *deployment) stallOverRelease(image string) map[string]core.Pod {
 		}
 		return len(pods) > d.replicas
 	})
-	return old
-}
-
-// applyOverUnnamedRelease stalls at no cost, and then follows the manual: it keeps the cluster's name, and narrows the selector.
-func (d *deployment) applyOverUnnamedRelease() {
-	old := d.stallOverRelease(unnamedImage)
 	stalled := time.Now()
 	d.await("the new pods have had the time to found a cluster, or to take the old ones for silent", func() bool {
 		_, ready := d.pods()
@@ -169,18 +216,12 @@ func (d *deployment) applyOverUnnamedRelease() {
 	d.requireKept(old)
 	d.awaitJobs()
 	require.Len(d, d.history().terms, 1)
-
-	d.apply(d.edit(d.manifest(), `.*name: QUORUMLOCK_CLUSTER.*\n`, ""))
-	d.settle()
-	d.shell(".", d.commands("docs/KUBERNETES.md", "Pods without the library")[0])
-	d.awaitJobs()
-	require.Len(d, d.lookUp("app-peers"), d.replicas)
-	require.Less(d, slices.Max(d.history().pauses(stalled)), time.Second)
+	return old
 }
 
-// rename evicts the pods that wait, and then follows the manual to take the new name.
+// rename stalls at no cost, and evicts the pods that wait. It then follows the manual to take the new name.
 func (d *deployment) rename() {
-	old := d.stallOverRelease(appImage)
+	old := d.stallOnRename()
 	// Kubernetes evicts an unready pod anyway while the budget is met.
 	d.kubectl("patch", "poddisruptionbudget/app", "--patch", `{"spec": {"maxUnavailable": null, "minAvailable": 5}}`)
 	d.kubectl("wait", "poddisruptionbudget/app", "--for=jsonpath={.status.desiredHealthy}=5", "--timeout", patience.String())

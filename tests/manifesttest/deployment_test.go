@@ -58,7 +58,7 @@ func (d *deployment) usesLibrary() bool { return !strings.Contains(d.image, "/le
 // The Deployment in a Kubernetes with one node. Through all scenarios, the singleton never runs twice, its tokens grow and no
 // planned run repeats. After each, the singleton and the scheduled job run again.
 func TestDeploymentInKubernetes(t *testing.T) {
-	d := newDeployment(connect(t), 5, appImage)
+	d := newDeployment(connect(t), 3, appImage)
 	d.createPeersSecret()
 	d.scenario("start", func() { d.kubectl("apply", "--validate=strict", "-f", exampleDir+"/deployment.yaml") })
 	d.requireAuthentication("secret")

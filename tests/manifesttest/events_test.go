@@ -23,7 +23,7 @@ const (
 	aftermath    = 16 * time.Second // longer than a session or a Lease lasts without renewal
 )
 
-// An event is a row of the table in docs/KUBERNETES.md. Its function checks the library's goal, and returns what it has measured.
+// An event is a row of a table in docs/PERFORMANCE.md or bench/README.md. Its function checks the library's goal, and returns what it has measured.
 type event struct {
 	row  int
 	name string
@@ -85,6 +85,7 @@ func TestEventsInKubernetes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			d := newDeployment(c.inNamespace(t, namespace), pods, image)
+			d.createPeersSecret()
 			if d.usesLibrary() {
 				defer func() { require.NoError(t, d.history().audit()) }()
 			}

@@ -12,7 +12,7 @@ import (
 // These cases follow the manual with a service that takes a lock before it opens its HTTP port. Its probe cannot pass
 // without a cluster, so Kubernetes removes no pod that blocks the founding.
 
-// install replaces pods without the library, beside another that stays, as a Job's would. It then applies the shipped manifest.
+// install replaces pods without the library, beside another that stays, as a Job's would.
 func (d *deployment) install() {
 	d.image = migratingImage
 	d.startWithoutLibrary()
@@ -21,18 +21,13 @@ func (d *deployment) install() {
 	d.followFirstInstallation()
 	d.requireInstalled()
 	require.Len(d, d.lookUp("app-peers"), d.replicas)
-
-	d.await("the old pods are gone", func() bool { pods, _ := d.pods(); return len(pods) == d.replicas+1 })
-	d.apply(d.manifest())
-	d.await("the other pod is listed", func() bool { return len(d.lookUp("app-peers")) == d.replicas+1 })
-	d.awaitAftermath()
-	d.requireInstalled()
 }
 
+// installWhenStuck begins with a selector that also lists the old pods, as in a user's own chart.
 func (d *deployment) installWhenStuck() {
 	d.image = migratingImage
 	d.startWithoutLibrary()
-	d.applyAndGetStuck()
+	d.applyAndGetStuck(d.edit(d.manifest(), narrowSelector, wideSelector))
 	d.followFirstInstallation()
 	d.requireInstalled()
 }
@@ -45,15 +40,15 @@ func (d *deployment) installAfterWrongImage() {
 	for _, p := range pods {
 		replicaSet = p.OwnerReferences[0].Name
 	}
-	d.applyAndGetStuck()
+	d.applyAndGetStuck(d.manifest())
 	d.shell(".", "BROKEN="+replicaSet+"\n"+d.commands("docs/KUBERNETES.md", "If the first rollout is stuck")[0])
 	d.awaitRollout()
 	d.requireInstalled()
 }
 
-func (d *deployment) applyAndGetStuck() {
+func (d *deployment) applyAndGetStuck(manifest string) {
 	d.Helper()
-	d.apply(d.manifest())
+	d.apply(manifest)
 	d.await("the new pod says what it waits for", func() bool { return d.logged("every address in the discovery list must respond") > 0 })
 	require.Zero(d, d.logged("the migration runs"))
 }

@@ -72,9 +72,10 @@ func TestDeploymentHoldsTogether(t *testing.T) {
 	labels, pod := deployment.Spec.Selector.MatchLabels, deployment.Spec.Template.Spec
 	app, port := pod.Containers[0], peers.Spec.Ports[0]
 	require.Subset(t, deployment.Spec.Template.Labels, labels)
-	require.Equal(t, map[string]string{"app": "app"}, peers.Spec.Selector, "another selector would drop the running pods of a released manifest from the list")
+	require.Equal(t, map[string]string{"app": "app", "quorumlock": "peer"}, peers.Spec.Selector, "another selector would drop running pods from the list")
 	require.Equal(t, "app-peers", peers.Name, "under another name, the new pods could get a list of their own")
-	require.Equal(t, labels, peers.Spec.Selector)
+	require.Subset(t, deployment.Spec.Template.Labels, peers.Spec.Selector)
+	requireSecretIsMandatory(t, app)
 	require.Equal(t, labels, web.Spec.Selector)
 	require.Contains(t, strings.Fields(environment(app)["DASHBOARD_HOSTS"]), web.Name)
 	requireVoteGatesOnlyTheStart(t, app)
@@ -98,6 +99,13 @@ func TestDeploymentHoldsTogether(t *testing.T) {
 		}
 	}
 	require.Equal(t, []networking.NetworkPolicyPeer{{PodSelector: deployment.Spec.Selector}}, admitted)
+}
+
+// requireSecretIsMandatory checks that a missing Secret keeps a pod from starting. The pod would otherwise run without authentication.
+func requireSecretIsMandatory(t *testing.T, c core.Container) {
+	t.Helper()
+	reference := &core.SecretKeySelector{LocalObjectReference: core.LocalObjectReference{Name: "app-peers"}, Key: "secret"}
+	require.Contains(t, c.Env, core.EnvVar{Name: "QUORUMLOCK_SECRET", ValueFrom: &core.EnvVarSource{SecretKeyRef: reference}})
 }
 
 // requireVoteGatesOnlyTheStart checks that a rolling update waits for a pod's vote, and that an outage of locks neither
@@ -136,6 +144,7 @@ func TestManifestHoldsTogether(t *testing.T) {
 	}
 	app := pod.Containers[0]
 	requireVoteGatesOnlyTheStart(t, app)
+	requireSecretIsMandatory(t, app)
 	ports := make(map[string]int32)
 	for _, p := range app.Ports {
 		ports[p.Name] = p.ContainerPort

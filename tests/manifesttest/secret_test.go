@@ -19,9 +19,15 @@ func (c *cluster) createPeersSecret() {
 	c.shell(".", c.commands(securityPage, "In Kubernetes")[0])
 }
 
-// changeSecret follows the manual from a Deployment of the last release. It applies the new manifest, and then turns the
-// secret on, rotates it and turns it off.
+func (c *cluster) deletePeersSecret() {
+	c.Helper()
+	c.kubectl("delete", "secret", "app-peers")
+}
+
+// changeSecret follows the manual from a Deployment of the last release, which has no secret. It applies the new manifest,
+// whose pods wait for the Secret. It then turns the secret on, rotates it and turns it off.
 func (d *deployment) changeSecret() {
+	d.deletePeersSecret()
 	d.image = releasedImage
 	d.apply(d.releasedManifest(lastRelease))
 	d.settle()
@@ -29,7 +35,6 @@ func (d *deployment) changeSecret() {
 	began := time.Now()
 	d.image = appImage
 	d.apply(d.manifest())
-	d.awaitRollout()
 	for _, procedure := range []struct {
 		heading string
 		reports []string // after each of its updates

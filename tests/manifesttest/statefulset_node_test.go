@@ -14,7 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
-// The StatefulSet on one small node without a zone label. The test follows the recipes of docs/STATEFULSET.md as they stand there.
+// The StatefulSet on one small node without a zone label. The test follows the recipes of docs/PEERS.md as they stand there.
 // Through all of it, the singleton never runs twice, its tokens grow and no planned run repeats.
 func TestStatefulSetOnOneNode(t *testing.T) {
 	s := statefulSet{connect(t)}
@@ -34,7 +34,7 @@ func TestStatefulSetOnOneNode(t *testing.T) {
 
 func (s statefulSet) recipe(heading string) []string {
 	s.Helper()
-	return s.commands("docs/STATEFULSET.md", heading)
+	return s.commands("docs/PEERS.md", heading)
 }
 
 // correctFirstStart begins with pods that fit no node. The workers serve meanwhile, although they have never seen a replica.
@@ -122,7 +122,7 @@ func (s statefulSet) loseVolume() {
 
 // restore loses three volumes, and starts a new cluster from a copy of a surviving one.
 func (s statefulSet) restore() {
-	dir, recipe := s.TempDir(), s.recipe("Restore")
+	dir, recipe := s.TempDir(), s.recipe("Restore the StatefulSet")
 	pods, _ := s.pods()
 	s.shell(repository, fmt.Sprintf(`QUORUMLOCK_URL=%s QUORUMLOCK_HEADER="Authorization: Bearer secret" go run ./cmd/quorumlock backup %s/routine.backup`,
 		podURL(pods["app-0"], "/quorumlock/"), dir))

@@ -18,6 +18,7 @@ func TestStatefulSetInZones(t *testing.T) {
 	s := statefulSet{connect(t)}
 	s.kubectl("label", "nodes", "--selector", core.LabelTopologyZone+"=eu-1c", "zone=withheld")
 	s.kubectl("label", "nodes", "--selector", "zone=withheld", core.LabelTopologyZone+"-")
+	s.createPeersSecret()
 	s.kubectl("apply", "--validate=strict", "-k", exampleDir)
 	s.await("two zones take one pod each, and the others wait for the third", func() bool {
 		pods, _ := s.pods()

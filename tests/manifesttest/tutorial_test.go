@@ -30,9 +30,10 @@ func TestTutorialInKubernetes(t *testing.T) {
 	c.shell(dir, fmt.Sprintf("IMAGE=registry.example/tutorial:1 DATABASE_URL=%s\ndocker() { :; }\n%s", db.url, c.commands("docs/FIRST-HOUR.md", "Deploy it")[0]))
 	c.await("the singleton writes", func() bool { return db.count("SELECT count(*) FROM exports") > 0 })
 	c.await("the cron job runs", func() bool { return c.logged("reporting") > 0 })
+	c.await("the tenants of the spread run", func() bool { return c.logged("polling") >= 6 })
 
 	db.count("ALTER TABLE exports ADD CONSTRAINT broken CHECK (false) NOT VALID")
-	c.await("the singleton has failed more often than there are pods", func() bool { return c.logged("function failed") > 5 })
+	c.await("the singleton has failed more often than there are pods", func() bool { return c.logged("function failed") > 3 })
 	c.await("a dashboard warns of it", func() bool {
 		pods, _ := c.pods()
 		return slices.ContainsFunc(slices.Collect(maps.Values(pods)), func(p core.Pod) bool {
@@ -45,7 +46,7 @@ func TestTutorialInKubernetes(t *testing.T) {
 	c.await("the singleton writes again", func() bool { return db.count("SELECT count(*) FROM exports") > written })
 
 	pods, ready := c.pods()
-	require.Equal(t, 5, ready)
+	require.Equal(t, 3, ready)
 	c.requireAuthentication("secret")
 	for _, p := range pods {
 		require.Zero(t, p.Status.ContainerStatuses[0].RestartCount)
