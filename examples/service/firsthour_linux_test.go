@@ -19,6 +19,7 @@ export TMPDIR=$PWD
 go() {
 	case $* in
 	'mod tidy') command go work init . "$REPOSITORY" ;;
+	'install '*@latest) command go install "${2%@latest}" ;;
 	*) command go "$@" ;;
 	esac
 }
@@ -31,7 +32,7 @@ var codeBlock = regexp.MustCompile("(?ms)(?:`(\\w+\\.go)`:\n\n)?^```(sh|go|text)
 // .ci/install runs the section that needs PostgreSQL, and tests/manifesttest the one that needs Kubernetes.
 func TestFirstHour(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it builds three programs")
+		t.Skip("it builds two programs")
 	}
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/FIRST-HOUR.md")
@@ -90,19 +91,17 @@ var unwanted = regexp.MustCompile(`cluster of one|members changed|membership cha
 // checkLogs checks what the instances have logged.
 func checkLogs(t *testing.T, dir string) {
 	var all strings.Builder
-	for _, instance := range []string{"11", "12", "13", "14", "21", "22", "23", "31", "32", "33"} {
+	for _, instance := range []string{"1", "2", "3"} {
 		data, err := os.ReadFile(filepath.Join(dir, instance+".log"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		log := string(data)
 		all.WriteString(log)
-		if mayHaveCrashed := instance < "31"; mayHaveCrashed {
-			continue
-		}
+		lastProcess := log[max(0, strings.LastIndex(log, "INFO starting ")):] // the earlier processes may have crashed
 		for _, event := range []string{"starting", "joining", "ready", "stopped"} {
-			if n := strings.Count(log, "INFO "+event+" "); n != 1 {
-				t.Errorf("instance %s logs %q %d times:\n%s", instance, event, n, log)
+			if n := strings.Count(lastProcess, "INFO "+event+" "); n != 1 {
+				t.Errorf("the last process of instance %s logs %q %d times:\n%s", instance, event, n, log)
 			}
 		}
 	}
@@ -112,7 +111,7 @@ func checkLogs(t *testing.T, dir string) {
 		}
 	}
 	for _, record := range logRecord.FindAllString(all.String(), -1) {
-		isFromService := strings.Contains(record, "INFO reporting ")
+		isFromService := strings.Contains(record, "INFO reporting ") || strings.Contains(record, "INFO polling ")
 		if !isFromService && strings.Count(record, "logged_by=quorumlock") != 1 {
 			t.Errorf("the record does not name the library once: %s", record)
 		}
