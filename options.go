@@ -112,12 +112,12 @@ type Options struct {
 	// A replica that starts with an empty directory while a quorum is running joins under a new ID, and replaces the
 	// replica that had its address. Without a quorum it waits, and Status reports why. With TLS, this needs
 	// certificates that identify replicas by host name or IP address, not by replica ID (see TLSFiles). See
-	// https://github.com/quorumlock/quorumlock/blob/main/docs/OPERATIONS.md#a-lost-disk.
+	// https://github.com/quorumlock/quorumlock/blob/main/docs/PEERS.md#a-lost-disk.
 	Peers []string
 
 	// Address is the host:port at which the other replicas dial this one. The host is a name or an IP address of this
 	// machine. It may change at a restart: see
-	// https://github.com/quorumlock/quorumlock/blob/main/docs/OPERATIONS.md#move. With Discover, the default is the
+	// https://github.com/quorumlock/quorumlock/blob/main/docs/PEERS.md#move. With Discover, the default is the
 	// first listed address that is this machine's and is free, or that matches Listen.
 	Address string
 
@@ -127,7 +127,7 @@ type Options struct {
 	//
 	// With Discover, nothing in Dir has to last, and the default is a temporary directory. No grant then waits for an
 	// fsync, if that directory is on ext4, XFS or tmpfs under Linux 5.10 or later. So leave Dir empty, and set TMPDIR to
-	// choose the volume. See https://github.com/quorumlock/quorumlock/blob/main/docs/SIZING.md#fsync.
+	// choose the volume. See https://github.com/quorumlock/quorumlock/blob/main/docs/PERFORMANCE.md#fsync.
 	Dir string
 
 	// Deployment.
@@ -195,7 +195,7 @@ type Options struct {
 	// containers whose hostname changes at each start. A directory is bound to one such label, so that two machines
 	// cannot both use a copy of it or a shared disk. Host must therefore differ between replicas, and move with the
 	// directory. For a directory that was used without Host, see
-	// https://github.com/quorumlock/quorumlock/blob/main/docs/OPERATIONS.md#hostnames-that-change. At most 255 bytes of
+	// https://github.com/quorumlock/quorumlock/blob/main/docs/PEERS.md#hostnames-that-change. At most 255 bytes of
 	// UTF-8. With Discover, it also names the instance for operators. Default: the hostname.
 	Host string
 
@@ -286,14 +286,14 @@ type Options struct {
 	// If a quorum of the initial members starts with empty directories, it bootstraps a cluster, unless a member of an
 	// existing cluster responds at one of these addresses. So once Ready has returned on all of them, either replace
 	// Members with Join or keep the map up to date. Members may be empty with Join, and at a restart. See
-	// https://github.com/quorumlock/quorumlock/blob/main/docs/REFERENCE.md#manual-membership.
+	// https://github.com/quorumlock/quorumlock/blob/main/docs/PEERS.md#manual-membership.
 	Members map[uint64]string
 
 	// Contacts maps the IDs of other replicas to their current addresses. Use it when the stored addresses may be
 	// stale, such as when all addresses change at once. One reachable contact is enough, because it knows the other
 	// addresses. Contacts are only dialed, in addition to the known addresses, and do not affect membership. All
 	// replicas may therefore have the same map, at any start, with or without Members or Join. Default: none. See
-	// https://github.com/quorumlock/quorumlock/blob/main/docs/REFERENCE.md#manual-membership.
+	// https://github.com/quorumlock/quorumlock/blob/main/docs/PEERS.md#manual-membership.
 	Contacts map[uint64]string
 
 	// NonVoting prevents a joining replica from becoming a voter. It takes locks like any other replica, but does not

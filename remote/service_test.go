@@ -63,10 +63,10 @@ func (c *cluster) urls() (urls []string) {
 	return urls
 }
 
-// Each curl command of docs/CLIENTS.md does what it says.
+// Each curl command of README.md does what it says.
 func TestServiceDocument(t *testing.T) {
 	needs(t, "curl", "--version")
-	page, err := os.ReadFile("../docs/CLIENTS.md")
+	page, err := os.ReadFile("README.md")
 	require.NoError(t, err)
 	c := newCluster(t)
 	env := append(os.Environ(), "session=", "token=")

@@ -104,7 +104,7 @@ func (t *tool) explainRestore() func(context.Context, []string) error {
 		return t.printResult(backupJSON(info), formatBackupInfo(info)+`
 The backup is valid. To restore it, stop every process of the old cluster. Then start each replica with
 these Options: an empty directory in Dir; all replicas listed in Peers or in Members; a new Cluster name; and
-Options.Restore set to the path of a copy of this file (the replicas compare checksums). See docs/OPERATIONS.md.
+Options.Restore set to the path of a copy of this file (the replicas compare checksums). See docs/PEERS.md.
 `)
 	}
 }

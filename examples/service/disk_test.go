@@ -216,7 +216,7 @@ func TestWipedProcessIsReplacedByHand(t *testing.T) {
 	}
 }
 
-// One replica grows to five when all get the longer list, as docs/OPERATIONS.md says.
+// One replica grows to five when all get the longer list, as docs/PEERS.md says.
 func TestOneGrowsToFive(t *testing.T) {
 	all := newFive(t, "QUORUMLOCK_PEERS")
 	first := all[0]

@@ -12,7 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// A hosted caller has one session of the lock service, and keeps the rules of docs/CLIENTS.md. The world's mutex guards its fields.
+// A hosted caller has one session of the lock service, and keeps the rules of remote/README.md. The world's mutex guards its fields.
 type hosted struct {
 	*world
 	life     *life

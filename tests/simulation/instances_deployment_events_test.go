@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// The goals of a Deployment, which docs/KUBERNETES.md gives for users.
+// The goals of a Deployment, which docs/PERFORMANCE.md gives for users.
 const (
 	quickRestart = 2 * time.Second   // a standby that restarts within it causes no pause
 	shortGap     = 7 * time.Second   // an only pod that restarts within it keeps its cluster

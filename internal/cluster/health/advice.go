@@ -109,7 +109,7 @@ func (r Report) stepWithoutQuorum() string {
 	if r.deployment == raft.WithMembers {
 		step += "If their addresses changed, list the new ones in Options.Contacts. "
 	}
-	return step + `Restore a backup only if so many disks are permanently lost that no majority remains: see docs/OPERATIONS.md, "Restore after losing quorum".`
+	return step + `Restore a backup only if so many disks are permanently lost that no majority remains: see docs/PEERS.md, "Restore after losing quorum".`
 }
 
 func stepForMissingVoters(d raft.Deployment) string {
@@ -166,7 +166,7 @@ func recoveryAdvice(lost *raft.LostQuorum) string {
 		", set the old directories aside, and start all replicas with the same backup file as Options.Restore (QUORUMLOCK_RESTORE) and a new " +
 		"Options.Cluster (QUORUMLOCK_CLUSTER). Leave out Options.Join (QUORUMLOCK_JOIN). With neither a disk nor a backup, " +
 		"wait for the longest session TTL and start without Options.Restore; the record of which scheduled job ticks were claimed is then lost: " +
-		`see docs/OPERATIONS.md, "restore after losing quorum"`
+		`see docs/PEERS.md, "restore after losing quorum"`
 }
 
 // describeNotAdded says how to add a replica whose log lists no members yet.

@@ -281,7 +281,7 @@ func (d *Dir) checkAndUpdateMembers(cfg Config) error {
 	bootstrapped, given := slices.Sorted(maps.Keys(d.identity.InitialMembers)), slices.Sorted(maps.Keys(cfg.Members))
 	if !slices.Equal(bootstrapped, given) {
 		return fmt.Errorf("%w: Members names replicas %v, but %s was bootstrapped with %v: "+
-			"Members are the initial members and never change; only their addresses may. docs/OPERATIONS.md says how a cluster grows", errs.ErrMembers, given, d.path, bootstrapped)
+			"Members are the initial members and never change; only their addresses may. docs/PEERS.md says how a cluster grows", errs.ErrMembers, given, d.path, bootstrapped)
 	}
 	d.identity.InitialMembers = maps.Clone(cfg.Members)
 	return nil

@@ -11,7 +11,7 @@
 //
 //   - encoder and decoder (cold_codec.go) use vmihailenco/msgpack. They handle the headers of a backup and the head of
 //     a snapshot.
-//   - writer and reader (msgpack.go) are several times as fast (see docs/PERFORMANCE.md). They handle entries, which
+//   - writer and reader (msgpack.go) are several times as fast (see bench/README.md). They handle entries, which
 //     every replica decodes, and a snapshot's queues, of which there is one per lock. They also handle the fields
 //     that a snapshot's head has in common with entries.
 package wire

@@ -60,9 +60,9 @@ func isLogger(x ast.Expr) bool {
 }
 
 // Who searches logs, or alarms by them, relies on their keys: they are what
-// docs/REFERENCE.md says, no more and no less.
+// docs/MONITORING.md says, no more and no less.
 func TestLogKeysAreDocumented(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "REFERENCE.md"))
+	page, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "MONITORING.md"))
 	require.NoError(t, err)
 	documented := map[string]bool{}
 	for _, row := range tableRows(string(page), "Log keys") {
@@ -77,7 +77,7 @@ func TestLogKeysAreDocumented(t *testing.T) {
 		}
 		for key, places := range logged(f) {
 			used[key] = true
-			require.True(t, documented[key], "%v: key %q is not in docs/REFERENCE.md", places, key)
+			require.True(t, documented[key], "%v: key %q is not in docs/MONITORING.md", places, key)
 		}
 	}
 	for key := range documented {

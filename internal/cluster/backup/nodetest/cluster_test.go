@@ -34,7 +34,7 @@ func anew(t *testing.T, backup []byte) *testcluster.Cluster {
 	})
 }
 
-// The worst day, as docs/OPERATIONS.md has it: three of five directories are gone. A new
+// The worst day, as docs/PEERS.md has it: three of five directories are gone. A new
 // cluster is bootstrapped from what one of the other two has, and what must not happen twice
 // does not.
 func TestWorstDay(t *testing.T) {

@@ -39,7 +39,7 @@ func shuffled(t *testing.T, ids []uint64) (order []uint64) {
 	return order
 }
 
-// All addresses change at once, by the procedure in docs/OPERATIONS.md: initial members and one that
+// All addresses change at once, by the procedure in docs/PEERS.md: initial members and one that
 // joined, in any order, one of them started a second time meanwhile.
 func TestAllAddressesChange(t *testing.T) {
 	testenv.SkipSlow(t)
