@@ -12,4 +12,104 @@
 // A seed gives a Plan (plan_test.go, real_plan_test.go): a random subset of the features, and a schedule of faults. A world
 // (world_test.go) plays the plan on a platform (simlog_test.go, real_test.go) and records a History (history_test.go). The
 // checks (check_*_test.go) read nothing but that history.
+//
+// # Instances
+//
+// The platform behaves as Kubernetes does in two ways:
+//
+//   - Most pods run before they are listed (instances_late_listing_test.go), for up to 5 s, and in some runs for
+//     minutes. Once the list has named a pod, it names the pod until its process has ended. Some runs set
+//     Options.Address.
+//   - A kill (instances_kill_test.go) writes nothing more, not even the commit index.
+//
+// A quarter of the seeds play a single event (instances_single_event_test.go), so that no other fault can excuse its
+// effects. TestSingleEvents has a fixed seed for each. All but the last also overlap with other events. Each item has an
+// event, and then what must hold if it is the only one:
+//
+//   - Old pods are cut off soon after late-listed pods have got their votes. Their name server has just cached the list.
+//     No lock has two holders.
+//   - One pod stays in a crash loop (instances_ill_pod_test.go), while others reboot or are replaced. The healthy pods
+//     lock.
+//   - An fsync takes 2 to 4 s (instances_slow_disks_test.go) while pods join. All disks are slow only if the logs are
+//     buffered, and otherwise the leader's is. The pods join. The old pods keep their strict locks, except for a slow
+//     leader.
+//   - A pod crashes or is cut off during an invitation (instances_changes_test.go). All pods become healthy, and none
+//     goes on dialing a former pod.
+//   - The remaining pods are killed just after a change of the voters. With StaysListed, the cluster resumes after a
+//     complete handover.
+//   - One disk stays failed, or a pod stays frozen beside a newcomer. The healthy pods lock, and the health is not ok
+//     with too few voters.
+//
+// Two checks (check_service_test.go) apply to every run, also while one pod stays ill. Any other fault starts their time
+// again. Each item says what fails a run, and then when:
+//
+//   - Healthy pods get no free lock for over 10 s. Most listed pods are healthy, and locks have worked for 5 s.
+//     Otherwise, all listed pods must first have responded together for 12 s with a fresh list, and the time for a
+//     bootstrap must have passed.
+//   - The health is ok for over a minute. The instances that have run for a minute would allow more voters than the
+//     cluster has.
+//
+// Each process also calls election.Cron, with jobs that fail and overrun. No runs may overlap, and only AtLeastOnce may
+// repeat one. A run may be given up only for a later one, or by default for a founding. Each must succeed or be
+// reported, if a cluster or an instance has known the job before and after it. One job has Drain, MaxAttempts and
+// StartingDeadline. It must keep both limits, and may give up a run for them. Some jobs are still running when their
+// process calls Shutdown, which no other process may take for a death.
+//
+// A founding must keep the Remaining, LockDelay and MinHold of survivors, and free what they release.
+//
+// Processes also restart on outdated directories: after a founding in the gap, after another process, from an older
+// copy, or after a reboot. Most runs have buffered logs, on a disk that loses unsynced writes.
+// TestInstancesLoseUnsyncedWrites plays power losses, remounts and failed writebacks (instances_lost_writes_test.go),
+// each followed by a quick restart. TestLastVoter shuts the only instance down before its successor is ready, while the
+// list of either is behind. The cluster must survive.
+//
+// TestInstancesOnAFaultyNetwork plays four faults (instances_network_test.go), one in each run: a list that begins as
+// loopback, a restart in a partition with a cached list, a long outage of the whole network, and new addresses for
+// running pods. None may start a second cluster, or replace a cluster whose majority has survived.
+//
+// TestInstancesChangeTheirCredentials plays each update (instances_auth_test.go) that turns a secret on, rotates it or
+// turns it off, with a majority lost halfway. It also deploys wrong secrets, which must pass no probe and start no
+// cluster.
+//
+// Half of the seeds of TestInstances run 1 to 12 pods under a model of the Deployment controller
+// (instances_controller_test.go), with bad versions, undos, restarts and dead nodes. They check each pause of a
+// singleton (instances_deployment_events_test.go), that runs are late and not skipped, and that good pods keep their
+// locks. An update without Shutdown must keep the cluster if two or three pods end one at a time, also behind a DNS
+// cache. Old pods crash repeatedly (instances_crash_loops_test.go) with the kubelet's backoff, with and without a volume
+// and StaysListed. The goals for a bad version end once it has replaced so many pods that the quorum needs it. These
+// events do not overlap, except for one restart during a crash loop or beside a dead node, and a node that dies during
+// an update. TestStaysListedOnTheListOfCompose shows that the checks find the second cluster that results from a wrong
+// StaysListed.
+//
+// With Join, all this holds under every list. Without it, a founding from a wrong list suspends the safety checks until
+// there is one cluster again. An audit (instances_evidence_test.go) then fails the run if an instance could have known
+// of the other cluster.
+//
+// # Spreads
+//
+// All instances and their remote clients call election.Spread (spread_test.go) with about 16 keys. So do the replicas
+// and Go clients in some seeds of TestSimulation and TestRealReplicas. The list of keys changes now and then. Some
+// functions fail, and some go on working for up to an election timeout after their term has ended.
+//
+// Each term is checked like any other hold, with the same exceptions. So a key never has two leaders, its tokens grow,
+// and only a fault may cost it its lock.
+//
+// The balance is due (check_spread_test.go) once the members have stayed the same and locks have worked for a minute,
+// and the list is 35 s old. Exactly the listed keys must then run, and the members' numbers of keys may differ by at
+// most one. A pod that stays ill may have any number.
+//
+// A run waits for the balance after its last fault, and a Deployment after each event. TestInstances, TestSimulation and
+// TestRealReplicas wait for the whole minute. To save time, the other tests go on once the keys are balanced.
+//
+// All members get the same list, and reading it never fails. The members have no Health check. The simulation does not
+// limit how many keys move, or for how long they pause.
+//
+// # Bursts
+//
+//	QUORUMLOCK_SEED=random go test -run TestClusterRecoversFromABurst -count 20 ./tests/simulation
+//
+// Each replica has a simulated processor (processor_test.go), for which connections, frames and proposals wait. So the
+// clients' retries make it slower. 150 clients overload five replicas from a cold start, while more clients connect, and
+// while the leader dies. A run fails if a session is lost, or if the latency is not normal 5 s after the load. The
+// clients' own CPU and the duration of an election are not simulated. The benchmark's job burst has both.
 package simulation

@@ -38,7 +38,7 @@ var foreignNames = map[string]bool{
 	"ClusterIP": true, "ConfigMap": true, "NetworkPolicy": true, "PodDisruptionBudget": true, "PodTopologyLabelsAdmission": true,
 	"ReadWriteOncePod": true, "StatefulSet": true, "dnsNames": true, "podManagementPolicy": true, "preStop": true,
 	"matchLabelKeys": true, "securityContext": true, "topologySpreadConstraints": true, "volumeClaimTemplates": true,
-	"minReadySeconds": true, "postStart": true, "publishNotReadyAddresses": true,
+	"maxSurge": true, "minReadySeconds": true, "postStart": true, "publishNotReadyAddresses": true,
 	// Istio's
 	"terminationDrainDuration": true,
 	// a file that the tutorial's reader writes
