@@ -142,7 +142,8 @@ func (env environment) options() (o quorumlock.Options, err error) {
 	}
 	if address == "" {
 		return o, errors.New("neither QUORUMLOCK_DISCOVER nor QUORUMLOCK_ADDRESS is set: set QUORUMLOCK_DISCOVER for identical instances, " +
-			"QUORUMLOCK_DEV=1 to try one process, or QUORUMLOCK_ADDRESS, QUORUMLOCK_PEERS and QUORUMLOCK_DIR for fixed hosts. See docs/FIRST-HOUR.md")
+			"to a DNS name or a list of addresses, or QUORUMLOCK_DEV=1 to try one process. See docs/FIRST-HOUR.md. " +
+			"Replicas with persistent disks set QUORUMLOCK_ADDRESS, QUORUMLOCK_PEERS and QUORUMLOCK_DIR instead")
 	}
 	if o.Dir, err = env.directory(); err != nil {
 		return o, err

@@ -56,7 +56,7 @@ func TestDiscoverListHasTheOwnAddressInAnySpelling(t *testing.T) {
 func TestDiscoverRefusesAWrongList(t *testing.T) {
 	for _, c := range []struct{ discover, address, says string }{
 		{"app-1:7000,app-2", "", `QUORUMLOCK_DISCOVER "app-2": must be host:port`},
-		{"app-1,app-2,app-3:7000", "", "Or it lists every instance"},
+		{"app-1,app-2,app-3:7000", "", "Or list every instance"},
 		{"app-1:7000;app-2:7000", "", "must be host:port"},
 		{"http://app-1:7000,http://app-2:7000", "", `without "http://"`},
 		{"1=app-1:7000,2=app-2:7000", "", `"1=app-1" is not a host name`},

@@ -138,7 +138,7 @@ func TestFromEnvWithDiscover(t *testing.T) {
 	for says, changes := range map[string]vars{
 		`QUORUMLOCK_STAYS_LISTED: "kubernetes"`:                   {"STAYS_LISTED": "kubernetes"},
 		`QUORUMLOCK_DISCOVER "app-peers": must be host:port`:      {"DISCOVER": "app-peers"},
-		"It is one name that has the addresses of all instances":  {"DISCOVER": "app-peers:"},
+		"Give one name that has the addresses of all instances":   {"DISCOVER": "app-peers:"},
 		"QUORUMLOCK_DISCOVER and QUORUMLOCK_PEERS are both set":   {"PEERS": "app-1:7000"},
 		"QUORUMLOCK_DISCOVER and QUORUMLOCK_MEMBERS are both set": {"MEMBERS": "1=app-1:7000"},
 		"QUORUMLOCK_JOIN must be a boolean":                       {"JOIN": "6=app-2:7000"},

@@ -69,8 +69,8 @@ func otherClusterWarnings(all []replicaStatus) (lines []string) {
 func checkSingleCluster(all []replicaStatus) error {
 	if slices.ContainsFunc(all, func(s replicaStatus) bool { return len(s.OtherClusters) > 0 }) {
 		return errors.New("the addresses lead to different clusters, each of which grants the same locks: " +
-			"check -url, that all replicas have the same list of peers, and that none has the environment variable " +
-			"QUORUMLOCK_DEV, which makes each process a separate cluster")
+			"check -url, that all processes have the same discovery list (QUORUMLOCK_DISCOVER) or the same list of peers, " +
+			"and that none has the environment variable QUORUMLOCK_DEV, which makes each process a separate cluster")
 	}
 	return nil
 }

@@ -18,9 +18,12 @@ import (
 // This file words the advice. A node cannot tell a stopped replica from one that it cannot reach, so each step that could
 // destroy data or start a second cluster comes with its condition.
 
+const fixedListAdvice = "A fixed list must be the same in all instances"
+
 // These steps are part of the descriptions of obstacles, so that the errors of calls have them too.
 const (
-	ListAdvice = "Allow 30 s for DNS caches to expire. Then check that the discovery list has every running instance, not a sample"
+	ListAdvice = "Allow 30 s for DNS caches to expire. Then check that the discovery list has every running instance, not a sample. " +
+		fixedListAdvice
 	JoinAdvice = restartAdvice + ". If there is no cluster yet, or most of its voters have stopped for good, " +
 		"make sure that no instance runs outside the discovery list. Then start one instance without Join"
 	TurnAuthAdvice = "Give all processes the same setting, or undo the update. " +
@@ -98,7 +101,8 @@ func (r Report) stepWithoutQuorum() string {
 	case r.Cause == NoLeader:
 		return "Wait a few seconds: a Raft election may be under way. If this lasts, check the network, CPU and disks of the voters."
 	case r.Cause == BadList:
-		return "Check the name that Discover looks up, and the DNS server. The discovery list must have every running instance, ready or not. " + keepListed
+		return "Check the name that Discover looks up, and the DNS server. The discovery list must have every running instance, ready or not. " +
+			fixedListAdvice + ". " + keepListed
 	case r.Cause == NoFounder:
 		return JoinAdvice + "."
 	case r.deployment == raft.WithDiscover:

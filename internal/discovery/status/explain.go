@@ -37,7 +37,8 @@ func (e Explainer) Founding(v rules.Verdict) string {
 	case rules.GroupsAgree:
 		return fmt.Sprintf("Options.Groups is %d at %s and %d at %s: it must be the same", s.Groups, ownName, v.Report.Groups, v.Report.Name())
 	case rules.ListsAgree:
-		problem := fmt.Sprintf("the discovery lists differ: %s has %d addresses, and %s has %d", ownName, len(s.List.Addresses), v.Report.Name(), v.Report.ListSize)
+		problem := fmt.Sprintf("the discovery lists differ: %s has %s, and %s has another list of %d addresses", // a report has only a digest
+			ownName, list.Abbreviate(s.List.Addresses), v.Report.Name(), v.Report.ListSize)
 		return health.Advise(problem, health.ListAdvice)
 	case rules.VotersHadTime:
 		return health.Advise(fmt.Sprintf("%d of %d voters respond, but have no leader", v.Responding, v.Voters),
@@ -55,7 +56,7 @@ func (e Explainer) Founding(v rules.Verdict) string {
 	case rules.ListHasSettled:
 		return health.Advise("the discovery list is new or has just changed", fmt.Sprintf("Wait: the list must stay the same for %v", s.Times.Settle))
 	case rules.AnswererIsListed:
-		return health.Advise(v.Report.Name()+" is running, but is missing from the discovery list",
+		return health.Advise(v.Report.Name()+" is running, but is missing from the discovery list "+list.Abbreviate(s.List.Addresses),
 			health.ListAdvice+". If that instance belongs to another deployment, give each deployment its own Options.Cluster")
 	case rules.RefuserIsListed:
 		return health.Advise(e.NameOf(v.Addresses[0])+" is running with other credentials, and has left the discovery list",

@@ -34,6 +34,7 @@ func TestTextOfAFounding(t *testing.T) {
 	e := newExplainer()
 	e.State.RecordAnswer(state.Time{}, addrs(1, 4), nil, time.Second)
 	e.State.HostErr = errors.New("no space")
+	const ownList = "[198.19.0.1:7000 198.19.0.4:7000]"
 	for _, tt := range []struct {
 		verdict rules.Verdict
 		want    string
@@ -44,13 +45,13 @@ func TestTextOfAFounding(t *testing.T) {
 		{rules.Verdict{Unmet: rules.FounderAgrees, Cause: &rules.Verdict{Unmet: rules.NotLeaving}}, ownName + ": it is shutting down"},
 		{rules.Verdict{Unmet: rules.ReportsAreJudged, Report: otherReport}, otherName + `: two\nlines`},
 		{rules.Verdict{Unmet: rules.GroupsAgree, Report: otherReport}, "Options.Groups is 1 at " + ownName + " and 4 at " + otherName + ": it must be the same"},
-		{rules.Verdict{Unmet: rules.ListsAgree, Report: otherReport}, "the discovery lists differ: " + ownName + " has 2 addresses, and " + otherName + " has 3"},
+		{rules.Verdict{Unmet: rules.ListsAgree, Report: otherReport}, "the discovery lists differ: " + ownName + " has " + ownList + ", and " + otherName + " has another list of 3"},
 		{rules.Verdict{Unmet: rules.VotersHadTime, Responding: 2, Voters: 3}, "2 of 3 voters respond, but have no leader. Next step: Wait: they have 1m0s"},
 		{rules.Verdict{Unmet: rules.NotProposing}, "it is bootstrapping a new cluster"},
 		{rules.Verdict{Unmet: rules.QuorumIsSilent}, "it is waiting up to 2s for a leader of its cluster"},
 		{rules.Verdict{Unmet: rules.ListIsNoSample}, "the discovery list keeps changing"},
 		{rules.Verdict{Unmet: rules.ListHasSettled}, "Wait: the list must stay the same for 2s"},
-		{rules.Verdict{Unmet: rules.AnswererIsListed, Report: otherReport}, otherName + " is running, but is missing from the discovery list"},
+		{rules.Verdict{Unmet: rules.AnswererIsListed, Report: otherReport}, otherName + " is running, but is missing from the discovery list " + ownList},
 		{rules.Verdict{Unmet: rules.RefuserIsListed, Addresses: addrs(2)}, otherName + " is running with other credentials"},
 		{rules.Verdict{Unmet: rules.PromiseBinds, Addresses: addrs(2, 3)}, otherName + " is not listed, but may have restarted"},
 		{rules.Verdict{Unmet: rules.EveryVoterCounts, Addresses: addrs(2, 3)}, "the replicas at [app-a (198.19.0.3:7000) " + otherName + "] are not listed"},
