@@ -1,6 +1,7 @@
 # Any number of identical pods that lock through each other, with no volumes to keep. docs/KUBERNETES.md
 # is the manual. Change the image, the resources and the name "app", also in the variables.
-# Create the Secret "app-peers" before you apply this file.
+# For a first start, create the Secret "app-peers" before you apply this file.
+# IF YOUR PODS ALREADY TAKE LOCKS, DO NOT APPLY IT AS IT IS: see "If your pods already take locks" in that manual.
 apiVersion: v1
 kind: Service
 metadata:
@@ -11,7 +12,6 @@ spec:
   publishNotReadyAddresses: true # also to those that start or stop; safety depends on this
   # The second label leaves out pods without the library, such as those of a Job, which would block a bootstrap.
   # If your pods already take locks, ALL OF THEM NEED THAT LABEL FIRST, or a second cluster starts.
-  # See "If your pods already take locks" in docs/KUBERNETES.md.
   selector: {app: app, quorumlock: peer}
   ports:
     - {name: peers, port: 7000, targetPort: peers}
@@ -119,7 +119,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             # Choose the name once, because a rolling update cannot change it.
             - {name: QUORUMLOCK_CLUSTER, value: app.$(NAMESPACE)}
-            # No pod starts without this Secret. If your pods already take locks without it, follow "Turn it on" in docs/SECURITY.md.
+            # No pod starts without this Secret. If other pods already take locks, read the top of this file before you create it.
             - name: QUORUMLOCK_SECRET
               valueFrom: {secretKeyRef: {name: app-peers, key: secret}}
             - name: QUORUMLOCK_ALLOW_PLAINTEXT # this key exists only while you turn the secret on or off

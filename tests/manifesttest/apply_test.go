@@ -142,7 +142,7 @@ func (d *deployment) applyOverLastRelease() {
 }
 
 // applyOverUnnamedRelease first applies the present manifest as it is, which must start no pod. It then follows the manual
-// for pods that already take locks: it keeps the selector and the cluster's name, and turns the secret on.
+// for pods that already take locks: it restores the selector and the cluster's name, and only then turns the secret on.
 func (d *deployment) applyOverUnnamedRelease() {
 	d.deletePeersSecret()
 	d.image = unnamedImage

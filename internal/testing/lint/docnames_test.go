@@ -39,6 +39,8 @@ var foreignNames = map[string]bool{
 	"ReadWriteOncePod": true, "StatefulSet": true, "dnsNames": true, "podManagementPolicy": true, "preStop": true,
 	"matchLabelKeys": true, "securityContext": true, "topologySpreadConstraints": true, "volumeClaimTemplates": true,
 	"maxSurge": true, "minReadySeconds": true, "postStart": true, "publishNotReadyAddresses": true,
+	// the Prometheus Operator's
+	"PodMonitor": true, "PrometheusRule": true,
 	// Istio's
 	"terminationDrainDuration": true,
 	// a file that the tutorial's reader writes

@@ -22,7 +22,7 @@ var namedByReleases = map[string]string{
 	"LOCKS.md":        "linger",
 	"MESHES.md":       "",
 	"MONITORING.md":   "",
-	"OPERATIONS.md":   "in-an-outage a-lost-disk backup-and-restore hostnames-that-change move restore-after-losing-quorum tls upgrade",
+	"OPERATIONS.md":   "in-an-outage a-lost-disk backup-and-restore grow-or-shrink hostnames-that-change move restore-after-losing-quorum tls upgrade",
 	"PERFORMANCE.md":  "",
 	"REFERENCE.md":    "exceptions-to-the-guarantees manual-membership",
 	"SECURITY.md":     "remote-clients",
