@@ -1,6 +1,7 @@
 package simtest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // Links connect clients with the replicas of a simulation, all in the same way.
@@ -72,6 +74,7 @@ func OpenClient(ctx context.Context, o quorumlock.Options, dial link.Dial) (*quo
 
 // ConnectClient is OpenClient with a whole route.
 func ConnectClient(ctx context.Context, o quorumlock.Options, r link.Route) (*quorumlock.Node, error) {
+	o.Logger = cmp.Or(o.Logger, testenv.Logger(nil))
 	start := time.Now()
 	probe.InstallClock(&o, clock.New(), func() time.Duration { return time.Since(start) + time.Hour })
 	n, err := link.Connect(ctx, &o, r)

@@ -33,7 +33,7 @@ func (s *Sim) Options(id uint64) quorumlock.Options {
 	}
 	o := quorumlock.Options{
 		ReplicaID: id, Address: simlog.Address(id), Members: members, Join: members == nil, Dir: os.TempDir(),
-		Owner: fmt.Sprintf("owner-%d", id),
+		Owner: fmt.Sprintf("owner-%d", id), Logger: testenv.Logger(nil),
 	}
 	start := time.Now()
 	probe.SetLeaseClock(&o, func() time.Duration { return time.Since(start) + time.Hour })
