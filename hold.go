@@ -60,6 +60,9 @@ func (h *Hold) Remaining() time.Duration { return h.impl().Remaining() }
 // Context returns a copy of parent that is canceled when the hold ends. [context.Cause] then returns a [*LostError], or
 // ErrNotHeld after Release. Call cancel when the context is no longer needed.
 //
+// The hold is in use until you call cancel or Release. [Node.Shutdown] and [Session.Close] cancel the context of such a
+// hold, but keep its lock until then. They free any other lock at once.
+//
 // The context's Err method reads the clock as [Hold.Err] does, so it is accurate even before Done is closed. If parent
 // derives from the context of another hold, Err checks that hold too. If parent is nil, the returned context is already
 // canceled, with a cause matching ErrInvalid.

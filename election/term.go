@@ -94,7 +94,7 @@ func (t *Term) Context(parent context.Context) (ctx context.Context, cancel cont
 	// holdctx records as the parent of ctx. If intermediate had a different cause, Shutdown would conclude that the
 	// caller had canceled, and would stop waiting for the graceful shutdown.
 	intermediate, cancelIntermediate := context.WithCancelCause(parent)
-	ctx, cancelChild := holdctx.With(intermediate, t) // like WithCancelCause, but ctx.Err also checks t.Err
+	ctx, cancelChild := holdctx.WithPartOf(intermediate, t, t.ctx) // like WithCancelCause, but ctx.Err also checks t.Err
 	context.AfterFunc(ctx, func() { cancelIntermediate(context.Cause(ctx)) })
 	t.childCancels.Store(&cancelChild, nil)
 	if err := t.Err(); err != nil {

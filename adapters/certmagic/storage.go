@@ -66,6 +66,7 @@ func (s *Storage) TryLock(ctx context.Context, name string) (bool, error) {
 }
 
 func (s *Storage) addHold(name string, h *quorumlock.Hold) {
+	_, _ = h.Context(context.Background()) // marks the hold as in use until its release, so that Node.Shutdown waits for Unlock
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.holds[name] = append(s.holds[name], h)

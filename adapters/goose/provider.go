@@ -66,6 +66,7 @@ func (l *locker) SessionLock(ctx context.Context, conn *sql.Conn) (err error) {
 		l.mu.Unlock()
 		return err
 	}
+	_, _ = l.hold.Context(context.Background()) // marks the hold as in use until its release, so that Node.Shutdown waits for the migration
 	if l.unversioned {
 		go closeOnLoss(l.hold, conn)
 	}

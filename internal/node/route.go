@@ -33,7 +33,20 @@ func (n *Node) Route(ctx context.Context, s *session.Session, r session.AcquireA
 	return h, err
 }
 
+// acquire keeps a call from waiting in vain: for its own caller or, if it is not meant to wait, for a quorum.
 func (n *Node) acquire(ctx context.Context, s *session.Session, r session.AcquireArgs, wait bool) (h *session.Hold, queued bool, err error) {
+	if !wait {
+		try := n.manager.NewTryContext(ctx)
+		h, queued, err = n.acquireInTier(try, s, r, wait)
+		return h, queued, try.Finish(&r, err)
+	}
+	if err := n.manager.CheckSelfWait(ctx, &r); err != nil {
+		return nil, false, err
+	}
+	return n.acquireInTier(ctx, s, r, wait)
+}
+
+func (n *Node) acquireInTier(ctx context.Context, s *session.Session, r session.AcquireArgs, wait bool) (h *session.Hold, queued bool, err error) {
 	// With Linger, this process caches a released lock for reuse. The request may then be served from that cache, so
 	// admission control is skipped here.
 	if r.Options.Linger == 0 {

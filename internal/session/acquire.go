@@ -58,7 +58,7 @@ func (s *Session) routeAcquire(ctx context.Context, names []string, wait bool, o
 // a single lock.
 func (m *Manager) Acquire(ctx context.Context, s *Session, r AcquireArgs, wait bool) (h *Hold, queued bool, err error) {
 	if r.Options.Linger > 0 {
-		if h := m.acquireCached(ctx.Done(), s, &r); h != nil {
+		if h := m.acquireCached(ctx, s, &r); h != nil {
 			return h, false, nil
 		}
 	}
@@ -92,18 +92,12 @@ func (s *Session) AcquireInGroup(ctx context.Context, r AcquireArgs, wait bool) 
 		return nil, false, fmt.Errorf("acquire %s: %w", r.QuotedNames(), err)
 	}
 	h.session.group.sendInline(&unsent)
-	if ctxDone := ctx.Done(); ctxDone == nil {
-		<-wake
-	} else if !tryReceive(wake) {
-		select {
-		case <-wake:
-		case <-ctxDone:
-			if h.abandon() {
-				queued, err = m.abandonError(h, ctx.Err())
-				return nil, queued, err
-			}
-			<-wake
+	if !awaitSignal(ctx, wake) {
+		if h.abandon() {
+			queued, err = m.abandonError(h, ctx.Err())
+			return nil, queued, err
 		}
+		<-wake
 	}
 	m.wakePool.Put(wake)
 	queued, rejection := h.result()
@@ -111,13 +105,13 @@ func (s *Session) AcquireInGroup(ctx context.Context, r AcquireArgs, wait bool) 
 	// one takes its first token from the clock, and that token must exceed all earlier ones. A hold with a time limit
 	// (MaxHold) is exempt, since the sleep would use up its time.
 	if rejection == nil && r.Options.MaxHold == 0 {
-		m.delayIfTokenAhead(h, ctx.Done())
+		m.delayIfTokenAhead(ctx, h)
 	}
 	// The session may have expired at the moment of the grant. The hold is not returned then, and the end of the
 	// session releases it.
 	if err := s.Err(); err != nil {
 		m.Mu.Lock()
-		m.guarantees.recordReleaseLocked(&h.lockRequest)
+		h.endUseLocked()
 		m.Mu.Unlock()
 		return nil, queued, fmt.Errorf("acquire %s: %w", r.QuotedNames(), err)
 	}
@@ -125,6 +119,25 @@ func (s *Session) AcquireInGroup(ctx context.Context, r AcquireArgs, wait bool) 
 		return nil, queued, r.RejectionError(rejection)
 	}
 	return h, queued, nil
+}
+
+// awaitSignal receives a signal from c, and returns false if ctx ends first. It avoids a select where it can, and does not
+// consult ctx if the signal is ready.
+func awaitSignal(ctx context.Context, c chan struct{}) (received bool) {
+	if tryReceive(c) {
+		return true
+	}
+	ctxDone := ctx.Done()
+	if ctxDone == nil {
+		<-c
+		return true
+	}
+	select {
+	case <-c:
+		return true
+	case <-ctxDone:
+		return false
+	}
 }
 
 // enqueueRequest creates a lock request and queues it for the next batch. wake is signaled when the request has a

@@ -28,6 +28,8 @@
 // Meanwhile renewal.go keeps the session alive, and local_lease.go expires it if the renewals fail. When a snapshot
 // replaces log entries, reconcile.go derives the missed effects from the state.
 //
+// clean_stop.go keeps the locks of running work through a shutdown.
+//
 // During an overload, a LoadControl (load_control.go) holds back new work. No lease depends on it.
 //
 // Requests, sessions and batches change together under one mutex, Manager.Mu, so they share one package. Methods whose

@@ -70,6 +70,9 @@ func (m *SlotManager) HoldsOrWaits() bool {
 
 func (m *SlotManager) holdsOrWaitsLocked() bool {
 	for _, s := range m.group.sessions {
+		if s.deferredEnd != nil {
+			return true
+		}
 		for req := range s.requests.all() {
 			if state := req.state(); state == requestGranted || state == requestCachedIdle || state == requestQueued {
 				return true

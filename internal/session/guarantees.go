@@ -19,7 +19,6 @@ type Guarantees struct {
 	manager  *Manager
 	minGrace time.Duration
 	byHold   map[*lockRequest]*guarantee
-	deferred map[*Session]*deferredEnd
 	ended    []Guarantee // reported, and not yet returned by TakeEnded
 	wake     chan struct{}
 }
@@ -47,8 +46,7 @@ func (g *guarantee) end() time.Duration { return max(g.minHoldEnd, g.useEnd+g.de
 // cluster: a guarantee that ends within it needs no record.
 func (m *RemoteManager) TrackGuarantees(minGrace time.Duration) *Guarantees {
 	m.guarantees = &Guarantees{
-		manager: m.Manager, minGrace: minGrace, wake: make(chan struct{}, 1),
-		byHold: make(map[*lockRequest]*guarantee), deferred: make(map[*Session]*deferredEnd),
+		manager: m.Manager, minGrace: minGrace, wake: make(chan struct{}, 1), byHold: make(map[*lockRequest]*guarantee),
 	}
 	return m.guarantees
 }
@@ -80,12 +78,14 @@ func (t *Guarantees) TakeEnded() (ended []Guarantee) {
 	return ended
 }
 
-// ReleaseAll counts every lost hold as released, for a shutdown.
+// ReleaseAll counts every lost hold as released unless it is in use, for a shutdown.
 func (t *Guarantees) ReleaseAll() {
 	t.manager.Mu.Lock()
 	defer t.manager.Mu.Unlock()
 	for lr := range t.byHold {
-		t.recordReleaseLocked(lr)
+		if !lr.isInUseLocked() {
+			t.recordReleaseLocked(lr)
+		}
 	}
 }
 
@@ -114,7 +114,8 @@ func (t *Guarantees) recordLossLocked(lr *lockRequest, cause error) {
 			useEnd = min(useEnd, d.maxHoldDeadline)
 		}
 		if useEnd = max(useEnd, now); useEnd > now && lr.session.cause == errClientForgotten {
-			t.deferEndLocked(lr)
+			lr.keepLocked()
+			lr.session.expireAfterLocked(time.Duration(lr.session.leaseExpiry.Load()) - now)
 		}
 	case isCleanEnd(cause) && !errors.Is(cause, errs.ErrMaxHold) && (delay == 0 || !lr.session.holderIsRemote):
 		return // closing the session has released the lock: see endCommand
@@ -137,24 +138,19 @@ func (t *Guarantees) recordReleaseLocked(lr *lockRequest) {
 	if t == nil {
 		return
 	}
-	for _, p := range lr.lockSetParts() {
-		t.recordReleaseLocked(&p.lockRequest)
-	}
-	t.endUseLocked(lr)
 	if g := t.byHold[lr]; g != nil {
 		g.useEnd = min(g.useEnd, t.manager.LeaseClock())
 		t.scheduleLocked(lr)
 	}
 }
 
-// recordCloseLocked is like recordReleaseLocked for all holds of a session.
+// recordCloseLocked is like recordReleaseLocked for all holds of a session that are not in use.
 func (t *Guarantees) recordCloseLocked(s *Session) {
 	if t == nil || s.cause != errClientForgotten {
 		return
 	}
-	t.completeEndLocked(s)
 	for lr := range t.byHold {
-		if lr.session.Session == s {
+		if lr.session.Session == s && !lr.isInUseLocked() {
 			t.recordReleaseLocked(lr)
 		}
 	}
@@ -235,9 +231,6 @@ func (t *Guarantees) stopTimersLocked() {
 	if t != nil {
 		for lr := range t.byHold {
 			t.scheduleLocked(lr)
-		}
-		for s := range t.deferred {
-			t.completeEndLocked(s)
 		}
 	}
 }

@@ -95,6 +95,7 @@ func (h *Hold) Context(parent context.Context) (ctx context.Context, cancel cont
 		m := h.session.manager
 		m.Mu.Lock()
 		delete(h.notifier.contexts, canceler)
+		h.endUseIfIdleLocked()
 		m.Mu.Unlock()
 		end(context.Canceled)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/benbjohnson/clock"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -14,11 +15,13 @@ import (
 // wrapper around a granted lockRequest.) It is rarely needed, so it and its fields are allocated on demand, to keep
 // Hold small.
 type holdNotifier struct {
-	done     chan struct{} // closed when the hold ends
-	freed    chan struct{} // closed when the cluster has freed the lock; a second concurrent Release waits on it
-	contexts map[*context.CancelCauseFunc]struct{}
-	err      error               // why the request was rejected or the hold was lost
-	blocker  *locktype.HeldError // on a client, the lock's holders when the request was queued
+	done     chan struct{}                         // closed when the hold ends
+	freed    chan struct{}                         // closed when the cluster has freed the lock; a second concurrent Release waits on it
+	contexts map[*context.CancelCauseFunc]struct{} // those that the holder has not canceled, until it releases the hold
+	err      error                                 // why the request was rejected or the hold was lost
+	blocker  *locktype.HeldError                   // on a client, the lock's holders when the request was queued
+
+	holderStops bool // the holder itself has called for a clean stop, which must not wait for it
 }
 
 // ensureNotifier returns the request's notifier, and allocates it if necessary. The caller must hold Manager.Mu.
@@ -41,7 +44,9 @@ func (e *holdNotifier) cancelContextsLocked(err error) {
 	for canceler := range e.contexts {
 		go (*canceler)(err)
 	}
-	e.contexts = nil
+	if err == errs.ErrNotHeld { // after a loss, the holder may still work
+		e.contexts = nil
+	}
 }
 
 // holdDetails holds the options, names and tokens of a lockRequest: state that a plain exclusive lock on one name does

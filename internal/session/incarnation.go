@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -193,7 +194,7 @@ func (m *RemoteManager) TakeOver(ctx context.Context, mayBeInUse bool) error {
 		m.maybeExpireLocked(s)
 		switch {
 		case s.state == sessionEnded:
-			m.proposeEndLocked(s)
+			m.proposeEndLocked(s, s.cause)
 		case s.countRequestsLocked() == 0:
 			m.endSessionLocked(s, errs.ErrSessionClosed)
 		}
@@ -209,7 +210,7 @@ func (m *RemoteManager) TakeOver(ctx context.Context, mayBeInUse bool) error {
 func (m *RemoteManager) Resumed() []*Hold { return slices.Clone(m.inheritedHolds) }
 
 // Detach ends all sessions locally without closing them in the cluster, so that the next incarnation can resume them.
-// Waiting requests are canceled.
+// Waiting requests are canceled. It returns an error if a hold stays in use, which the next incarnation must then wait out.
 func (m *RemoteManager) Detach(ctx context.Context) error {
 	m.shutdownHooks.run(ctx, nil)
 	m.Mu.Lock()
@@ -228,6 +229,14 @@ func (m *RemoteManager) Detach(ctx context.Context) error {
 		s.awaitingTakeover = true
 	}
 	m.stopSessionsLocked(errs.ErrClosed, func(*Session) bool { return true })
+	stopped := slices.Collect(maps.Values(m.sessions))
+	m.Mu.Unlock()
+	for _, s := range stopped {
+		if err := s.awaitWorkAtStop(ctx); err != nil {
+			return err
+		}
+	}
+	m.Mu.Lock()
 	for _, g := range m.groups {
 		g.proposer.raiseFlushTarget()
 	}

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"context"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -220,7 +221,7 @@ func (s *Session) tryAcquireCached(args *AcquireArgs) (h *Hold, delay time.Durat
 
 // acquireCached calls tryAcquireCached for s, or for the default session if s is nil, and waits out the token rate
 // limit.
-func (m *Manager) acquireCached(done <-chan struct{}, s *Session, args *AcquireArgs) *Hold {
+func (m *Manager) acquireCached(ctx context.Context, s *Session, args *AcquireArgs) *Hold {
 	if s == nil {
 		if s = m.defaultSession.Load(); s == nil {
 			return nil
@@ -228,10 +229,10 @@ func (m *Manager) acquireCached(done <-chan struct{}, s *Session, args *AcquireA
 	}
 	for {
 		h, delay := s.tryAcquireCached(args)
-		if h != nil || delay == 0 || proc.IsClosed(done) {
+		if h != nil || delay == 0 || proc.IsClosed(ctx.Done()) {
 			return h
 		}
-		if !m.Sleep(delay+500*MinTokenInterval, done) { // sleep for many tokens, since a timer costs more than a grant
+		if !m.Sleep(delay+500*MinTokenInterval, ctx.Done()) { // sleep for many tokens, since a timer costs more than a grant
 			return nil
 		}
 	}

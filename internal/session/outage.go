@@ -36,7 +36,7 @@ func (g *Group) NoResponseError(ctxErr error) error { return noResponseError(ctx
 // and responds within an election timeout. Acquiring or handing over a slot takes over ten round trips, so a slot gets two
 // election timeouts, unless attempts to reconnect to its owner have failed. The caller must not hold Manager.Mu.
 func (m *Manager) ResponseTimeout() time.Duration {
-	if m.strictInContact != nil && m.strictInContact() && m.outage.Load() == nil {
+	if m.strict != nil && m.strict.AllGroupsInContact() && m.outage.Load() == nil {
 		return 2 * m.ElectionTimeout
 	}
 	return m.ElectionTimeout

@@ -156,7 +156,8 @@ func (m *Manager) nextRenewals() (wait time.Duration, due []*Group) {
 func (g *Group) shortestTTLLocked() (shortest time.Duration) {
 	shortest = g.manager.processTTL
 	for _, gs := range g.sessions {
-		if gs.openedInGroup && gs.state == sessionOpen && (shortest == 0 || gs.ttl < shortest) {
+		needsRenewals := gs.state == sessionOpen || gs.deferredEnd != nil
+		if gs.openedInGroup && needsRenewals && (shortest == 0 || gs.ttl < shortest) {
 			shortest = gs.ttl
 		}
 	}

@@ -22,8 +22,7 @@ import (
 // (slot_lease.go), and an idle manager becomes dormant, which stops its renewals (dormancy.go).
 type SlotManager struct {
 	*RemoteManager
-	parent       *Manager // the process's manager in the strict (Raft-replicated) tier
-	group        *Group   // the only one
+	group        *Group // the only one
 	link         SlotLink
 	localReplica func() (sessions.ID, bool) // see SlotConfig.Host
 
@@ -59,9 +58,9 @@ type SlotConfig struct {
 
 // NewSlot returns the session manager of parent's process in a slot.
 func NewSlot(e *proc.Env, parent *Manager, cfg SlotConfig, l SlotLink) *SlotManager {
-	m := &SlotManager{parent: parent, link: l, localReplica: cfg.Host}
+	m := &SlotManager{link: l, localReplica: cfg.Host}
 	m.RemoteManager = newRemote(e, Config{Groups: 1, Quotas: parent.quotas, OnJeopardy: parent.cfg.OnJeopardy}, l, roleConfig{
-		leasePolicy: m, wakePool: parent.wakePool, strictInContact: parent.AllGroupsInContact,
+		leasePolicy: m, wakePool: parent.wakePool, strict: parent,
 		// A process may have thousands of these managers, so none keeps an idle sender goroutine. One batch is in
 		// flight at a time, and it is sent on the caller's goroutine (inline), whatever its size. There is no
 		// batchBackoff, so a batch is never retransmitted on a timer: a link loses nothing until it breaks, and
@@ -88,7 +87,7 @@ func (m *SlotManager) Start() {
 
 // UseProvisionalID lets the manager send its first batch before the owner has enrolled it. It must be called before Start.
 func (m *SlotManager) UseProvisionalID() {
-	m.group.Machine.SetClientLevel(m.parent.groups[0].FeatureLevel())
+	m.group.Machine.SetClientLevel(m.strict.groups[0].FeatureLevel())
 	m.self = protocol.ProvisionalID
 	close(m.group.ready)
 }
@@ -119,7 +118,7 @@ func (m *SlotManager) Route(ctx context.Context, s *Session, r AcquireArgs, wait
 	if err := s.Err(); err != nil && err != errs.ErrIdleSessionClosed {
 		return nil, r.RejectionError(err)
 	}
-	return m.parent.router.Route(ctx, s.parent, r, wait)
+	return m.strict.router.Route(ctx, s.parent, r, wait)
 }
 
 // ApplyNotices extends RemoteManager.ApplyNotices: a manager that is rarely used becomes dormant right afterwards.
@@ -146,7 +145,7 @@ func (m *SlotManager) ApplySnapshot(group int, snapshot []byte) error {
 // OutageError overrides Manager.OutageError. It prefers the parent's outage, since a slot has no owner while the cluster
 // has no quorum.
 func (m *SlotManager) OutageError() error {
-	if outage := cmp.Or(m.parent.explanation.Load(), m.parent.outage.Load()); outage != nil {
+	if outage := cmp.Or(m.strict.explanation.Load(), m.strict.outage.Load()); outage != nil {
 		return outage
 	}
 	return m.Manager.OutageError()
@@ -169,7 +168,7 @@ func (m *SlotManager) HasChildOf(s *Session) bool {
 	if s == nil && !m.quotas.PerSession() { // see ParentSession
 		return m.HasSession(nil)
 	}
-	if s = cmp.Or(s, m.parent.defaultSession.Load()); s == nil {
+	if s = cmp.Or(s, m.strict.defaultSession.Load()); s == nil {
 		return false
 	}
 	child := s.child(m.Manager)

@@ -58,7 +58,7 @@ func (m *SlotManager) renewalPendingLocked() bool { return m.group.renewals.acke
 // overloaded cluster or no link. Separate renewals would then only add to an overload.
 func (m *SlotManager) batchesSufficeLocked() bool {
 	hasBatch := len(m.group.proposer.inFlight) > 0 && m.link.AllowsDormancy()
-	isRenewalUseless := hasBatch || m.parent.Load.IsOverloaded() || !m.link.HasLink()
+	isRenewalUseless := hasBatch || m.strict.Load.IsOverloaded() || !m.link.HasLink()
 	return isRenewalUseless && !m.holdsOrWaitsLocked()
 }
 

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"context"
 	"sync/atomic"
 	"time"
 
@@ -85,8 +86,8 @@ func (p *tokenPacer) mayCacheLocks() bool {
 
 // delayIfTokenAhead delays the caller of a hold whose token is too far ahead of the clock. The hold is renewed
 // meanwhile, like any other.
-func (m *Manager) delayIfTokenAhead(h *Hold, done <-chan struct{}) {
+func (m *Manager) delayIfTokenAhead(ctx context.Context, h *Hold) {
 	if d := m.tokenPacer.delayFor(h.token); d > 0 {
-		m.Sleep(min(d, MaxTokenWait), done)
+		m.Sleep(min(d, MaxTokenWait), ctx.Done())
 	}
 }

@@ -188,6 +188,11 @@ func (k *worker) use(h *quorumlock.Hold, claims []*Claim, keep time.Duration) {
 		k.note(func() { c.Granted, c.Token, c.LastToken, c.Slots, c.Session = k.now(), token, token, slots, session })
 	}
 	end := k.now() + keep
+	isInUse := claims[0].ID%2 == 0
+	if isInUse {
+		_, cancel := h.Context(context.Background())
+		defer cancel()
+	}
 	if k.has(holdCalls) && !claims[0].Idle && k.dice.chance(.4) {
 		calls := k.dice.fork()
 		k.busy.Go(func() { k.callAbout(h, claims, calls, keep) })
@@ -211,11 +216,22 @@ func (k *worker) use(h *quorumlock.Hold, claims []*Claim, keep time.Duration) {
 	case err == nil:
 		k.release(h, claims)
 	case read(k.world, &k.life.Ended) != 0:
+		if isInUse && errors.Is(err, quorumlock.ErrClosed) {
+			k.finishStep(claims[0])
+		}
 		k.conclude(claims, withLife, nil)
 	case errors.Is(err, quorumlock.ErrMaxHold):
 		k.conclude(claims, overdue, nil)
 	default:
 		k.conclude(claims, lost, err)
+	}
+}
+
+// finishStep goes on relying on a hold that a clean stop has ended, as a function does that finishes a request. A fault may
+// still cost the lock, but not within the time that Remaining has promised.
+func (k *worker) finishStep(c *Claim) {
+	if how := read(k.world, &k.life.Exit); how == byShutdown || how == byDetach {
+		pause(k.life.ctx, min(k.Election/2, read(k.world, &c.Promised)-k.now()))
 	}
 }
 

@@ -340,6 +340,29 @@ func TestDetach(t *testing.T) {
 	}
 }
 
+// The next process gets the locks at once, so Detach must not hand over a lock whose holder still works.
+func TestDetachWaitsForAHoldInUse(t *testing.T) {
+	inSimWithLineage(t, 1, func(t *testing.T, _ *simtest.Sim, _ *simtest.Links, x *lineage) {
+		n, _ := x.must(t)
+		h := simtest.Acquired(t, n, "job")
+		_, _ = h.Context(t.Context())
+		time.AfterFunc(3*time.Second, func() { _ = h.Release(t.Context()) })
+		start := time.Now()
+		require.NoError(t, n.Detach(simtest.Soon(t)))
+		require.GreaterOrEqual(t, time.Since(start), 3*time.Second)
+
+		n, took := x.must(t)
+		require.Less(t, took, time.Second)
+		require.Len(t, n.Resumed(), 1)
+		_, _ = n.Resumed()[0].Context(t.Context())
+		require.ErrorIs(t, n.Detach(simtest.Soon(t)), context.DeadlineExceeded)
+
+		n, took = x.must(t)
+		require.GreaterOrEqual(t, took, sessions.Lease(quorumlock.DefaultSessionTTL), "the work may go on, as after a crash")
+		require.Len(t, n.Resumed(), 1)
+	})
+}
+
 // answerlessStream ends in place of the first answer.
 type answerlessStream struct{ link.Stream }
 

@@ -24,7 +24,7 @@ func openUnanswered(t *testing.T, c *simtest.WatchedClient, owner *quorumlock.No
 	simtest.Acquired(t, owner, simtest.NameInSlot(0, 1)) // so that the slot has an owner
 	synctest.Wait()
 	c.Way.SetFaults(lab.Faults{Drop: [2]bool{false, true}})
-	call := simtest.InBackground(func() (*quorumlock.Hold, error) { return c.TryAcquire(t.Context(), name) })
+	call := simtest.InBackground(func() (*quorumlock.Hold, error) { return c.Acquire(t.Context(), name) })
 	simtest.Elapse(100 * time.Millisecond)
 	info, err := owner.Describe(simtest.Soon(t), name)
 	require.NoError(t, err)

@@ -146,8 +146,7 @@ func TestMinorityRefuses(t *testing.T) {
 		s.Cut(3, 4, 5)
 		for _, call := range []func(ctx context.Context) error{
 			func(ctx context.Context) error { _, err := nodes[1].Acquire(ctx, "job"); return err },
-			func(ctx context.Context) error { _, err := nodes[1].TryAcquire(ctx, "job"); return err },
-			func(ctx context.Context) error { _, err := nodes[3].TryAcquire(ctx, "job"); return err },
+			func(ctx context.Context) error { _, err := nodes[3].Acquire(ctx, "job"); return err },
 			func(ctx context.Context) error { _, err := nodes[1].OpenSession(ctx); return err },
 			func(ctx context.Context) error { _, err := nodes[1].Describe(ctx, "job"); return err },
 			func(ctx context.Context) error { _, err := simtest.ListOf(nodes[1], ctx, ""); return err },
@@ -159,6 +158,10 @@ func TestMinorityRefuses(t *testing.T) {
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 			require.Equal(t, 3*time.Second, time.Since(start))
 			cancel()
+		}
+		for _, id := range []uint64{1, 3} {
+			_, err := nodes[id].TryAcquire(simtest.Soon(t), "job")
+			require.ErrorIs(t, err, quorumlock.ErrNoQuorum)
 		}
 		s.Heal()
 		ctx := simtest.Soon(t)

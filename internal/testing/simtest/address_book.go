@@ -113,7 +113,7 @@ func (b *AddressBook) Client(r link.Route) *quorumlock.Node {
 
 // Hold acquires a free lock.
 func (b *AddressBook) Hold(n *quorumlock.Node, name string) *quorumlock.Hold {
-	h, err := n.TryAcquire(Soon(b.T), name)
+	h, err := n.Acquire(Soon(b.T), name)
 	require.NoError(b.T, err, name)
 	return h
 }
@@ -121,6 +121,8 @@ func (b *AddressBook) Hold(n *quorumlock.Node, name string) *quorumlock.Hold {
 // RequireIn checks that a client locks in the cluster of n, in both tiers.
 func (b *AddressBook) RequireIn(client, n *quorumlock.Node) {
 	b.T.Helper()
+	_, err := client.Describe(Soon(b.T), "probe") // waits for the end of an outage, which TryAcquire does not
+	require.NoError(b.T, err)
 	for _, name := range []string{"probe", "fast/probe"} {
 		h := b.Hold(n, name)
 		_, err := client.TryAcquire(Soon(b.T), name)
