@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -26,6 +27,7 @@ type hold struct {
 	ctx         context.Context // canceled when the hold ends, with the reason as its cause
 	cancel      context.CancelCauseFunc
 	timer       *time.Timer // runs checkExpiry; guarded by shard.mu
+	contexts    int         // how many contexts the holder has not canceled; guarded by shard.mu
 }
 
 func (h *hold) Name() string          { return h.name }
@@ -51,13 +53,16 @@ func (h *hold) leaseLeft() time.Duration { return time.Duration(h.leaseExpiry.Lo
 func (h *hold) Context(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, end := holdctx.With(parent, h)
 	stop := context.AfterFunc(h.ctx, func() { end(context.Cause(h.ctx)) })
-	return ctx, func() {
+	h.countContexts(1)
+	return ctx, sync.OnceFunc(func() {
 		stop()
 		end(context.Canceled)
-	}
+		h.countContexts(-1)
+	})
 }
 
 func (h *hold) Release(ctx context.Context) error {
+	defer h.endUse()
 	if err := h.Err(); errors.Is(err, quorumlock.ErrLost) {
 		return err
 	}
@@ -91,11 +96,14 @@ func (h *hold) markLost(cause error) { h.endLocally(h.lostError(cause)) }
 // endLocally ends the hold in this process, without contacting Redis. It reports whether the hold was still active. The
 // first cause wins.
 func (h *hold) endLocally(cause error) bool {
-	s := h.shard
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	_, wasActive := s.holds[h]
-	delete(s.holds, h)
+	h.shard.mu.Lock()
+	defer h.shard.mu.Unlock()
+	return h.endLocallyLocked(cause)
+}
+
+func (h *hold) endLocallyLocked(cause error) bool {
+	_, wasActive := h.shard.holds[h]
+	delete(h.shard.holds, h)
 	h.timer.Stop()
 	h.cancel(cause)
 	return wasActive

@@ -72,7 +72,9 @@ func New(shards map[string]rueidis.Client, o Options) (*Locker, error) {
 	slices.SortFunc(l.shards, func(a, b *shard) int { return cmp.Compare(a.name, b.name) })
 	for _, s := range l.shards {
 		go s.listen(l.ctx)
-		go s.renewLoop(l.ctx)
+		var renewing context.Context // outlasts l.ctx while Shutdown waits for work
+		renewing, s.stopRenewals = context.WithCancel(context.Background())
+		go s.renewLoop(renewing)
 	}
 	return l, nil
 }
@@ -90,16 +92,6 @@ func checkClient(shard string, client rueidis.Client, prefix string) error {
 			Rule: `must not be a Redis Cluster, unless Prefix has a hash tag such as "{quorumlock}:"`}
 	}
 	return nil
-}
-
-// Shutdown releases all locks and cancels all waiting calls. Later calls fail with quorumlock.ErrClosed.
-func (l *Locker) Shutdown(ctx context.Context) error {
-	l.cancel()
-	errs := make([]error, len(l.shards))
-	for i, s := range l.shards {
-		errs[i] = s.close(ctx)
-	}
-	return errors.Join(errs...)
 }
 
 // Acquire implements Locks.
@@ -128,6 +120,9 @@ func (l *Locker) Do(ctx context.Context, name string, fn func(ctx context.Contex
 			err = holdctx.JoinLoss(ctx, err, lost)
 		}
 	}()
+	if err := h.Err(); err != nil { // the hold was idle until it had a context, so Shutdown may have freed its lock
+		return err
+	}
 	return fn(held, h.Token())
 }
 
@@ -140,6 +135,10 @@ func (l *Locker) acquire(ctx context.Context, name string, wait bool) (Hold, err
 	// The request ID ends with the owner's name, so that other processes can report who holds the lock.
 	h := &hold{shard: s, name: name, id: fmt.Sprintf("%s.%d %s", l.lockerID, l.requestSeq.Add(1), l.owner)}
 	if wait {
+		if s.isHeldByCaller(ctx, name) {
+			return nil, &quorumlock.InvalidError{What: "name", Value: fmt.Sprintf("%.64q", name),
+				Rule: "is already held by the caller, which would wait for itself: locks are not reentrant"}
+		}
 		s.addWaiter(h)
 		defer s.removeWaiter(h)
 	}
@@ -172,6 +171,16 @@ func (l *Locker) acquire(ctx context.Context, name string, wait bool) (Hold, err
 		}
 		expiry.Stop()
 	}
+}
+
+// isHeldByCaller reports whether ctx ends with a hold of the lock. A call that waits for that lock can never succeed.
+func (s *shard) isHeldByCaller(ctx context.Context, name string) bool {
+	for outer := range holdctx.Holds(ctx) {
+		if h, ok := outer.(*hold); ok && h.shard == s && h.name == name && h.Err() == nil && holdctx.EndsWith(ctx, h) {
+			return true
+		}
+	}
+	return false
 }
 
 // shardOf returns the shard that stores a lock, by rendezvous hashing.

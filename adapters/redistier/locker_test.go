@@ -229,7 +229,7 @@ func TestAHolderThatDies(t *testing.T) {
 	one, two := redis.locker(t, short), redis.locker(t, short)
 	first, err := one.Acquire(ctx, "name")
 	require.NoError(t, err)
-	one.cancel()
+	one.shards[0].stopRenewals()
 	next, err := two.Acquire(ctx, "name")
 	require.NoError(t, err)
 	require.ErrorIs(t, first.Err(), quorumlock.ErrLost)

@@ -2,7 +2,6 @@ package redistier
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -98,10 +97,12 @@ type shard struct {
 
 	subscribeAttempted     chan struct{} // closed by markSubscribeAttempted after the first attempt to subscribe
 	markSubscribeAttempted func()
+	stopRenewals           context.CancelFunc
 
 	mu           sync.Mutex
-	holds        map[*hold]struct{} // only the requests that were granted
-	waiting      map[string]*hold   // waiting requests, by request ID
+	holds        map[*hold]struct{}      // only the requests that were granted
+	kept         map[*hold]chan struct{} // the holds that Shutdown waits for; a channel is closed when its holder has finished
+	waiting      map[string]*hold        // waiting requests, by request ID
 	closed       bool
 	subscribeErr error // why Redis denied the latest attempt to subscribe, or nil
 	renewErr     error // why the latest renewal failed, or nil
@@ -112,7 +113,7 @@ func newShard(name string, client rueidis.Client, lockerID string, o Options) *s
 	return &shard{Options: o, name: name, seed: xxhash.Sum64String(name), client: client,
 		ttl: strconv.FormatInt(o.TTL.Milliseconds(), 10), channel: o.Prefix + lockerID,
 		subscribeAttempted: attempted, markSubscribeAttempted: sync.OnceFunc(func() { close(attempted) }),
-		holds: make(map[*hold]struct{}), waiting: make(map[string]*hold)}
+		holds: make(map[*hold]struct{}), kept: make(map[*hold]chan struct{}), waiting: make(map[string]*hold)}
 }
 
 // weight returns the shard's rendezvous hash for a lock name. The shard with the highest weight stores the lock.
@@ -265,8 +266,9 @@ func (s *shard) renewAll(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, s.TTL/renewalsPerTTL)
 	defer cancel()
 	s.mu.Lock()
-	batches := slices.Collect(slices.Chunk(slices.Collect(maps.Keys(s.holds)), renewBatchSize))
+	holds := slices.AppendSeq(slices.Collect(maps.Keys(s.holds)), maps.Keys(s.kept))
 	s.mu.Unlock()
+	batches := slices.Collect(slices.Chunk(holds, renewBatchSize))
 	calls := make([]rueidis.LuaExec, len(batches))
 	for i, batch := range batches {
 		calls[i].Args = []string{s.ttl}
@@ -295,30 +297,4 @@ func (s *shard) renewAll(ctx context.Context) {
 			}
 		}
 	}
-}
-
-// close releases all locks in one pipeline.
-func (s *shard) close(ctx context.Context) error {
-	s.mu.Lock()
-	s.closed = true
-	holds := slices.Collect(maps.Keys(s.holds))
-	s.mu.Unlock()
-	calls := make([]rueidis.LuaExec, len(holds))
-	for i, h := range holds {
-		h.markLost(quorumlock.ErrClosed)
-		calls[i] = rueidis.LuaExec{Keys: s.keys(h.name), Args: h.args()}
-	}
-	var errs []error
-	if err := s.client.Do(ctx, s.client.B().Unsubscribe().Channel(s.channel).Build()).Error(); !isDenied(err) {
-		errs = append(errs, err)
-	}
-	if len(calls) > 0 {
-		for _, reply := range releaseScript.ExecMulti(ctx, s.client, calls...) {
-			errs = append(errs, reply.Error())
-		}
-	}
-	if err := errors.Join(errs...); err != nil {
-		return s.unavailableError(err)
-	}
-	return nil
 }
