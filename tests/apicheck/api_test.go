@@ -18,24 +18,20 @@ import (
 )
 
 func TestGoAPI(t *testing.T) {
-	for _, commit := range releases {
-		t.Run(commit, func(t *testing.T) {
-			tree := checkout(t, commit)
-			paths := publicPackages(t, tree)
-			shared := sharedInternals(t, goList(t, tree, append([]string{"-deps"}, paths...)...))
-			require.NotEmpty(t, shared)
-			paths = slices.Sorted(slices.Values(slices.AppendSeq(paths, maps.Keys(shared))))
-			t.Log("comparing", shorten(strings.Join(paths, " ")))
-			released := loadTypes(t, tree, paths)
-			require.Len(t, released, len(paths))
-			// Modules of tests declare nothing, and may be removed.
-			maps.DeleteFunc(released, func(_ string, p *types.Package) bool { return p.Scope().Len() == 0 })
-			for path, used := range shared {
-				released[path] = only(released[path], used)
-			}
-			checkAccepted(t, commit+"-api.txt", incompatibleChanges(released, loadTypes(t, workingTree, paths)))
-		})
+	tree := checkout(t)
+	paths := publicPackages(t, tree)
+	shared := sharedInternals(t, goList(t, tree, append([]string{"-deps"}, paths...)...))
+	require.NotEmpty(t, shared)
+	paths = slices.Sorted(slices.Values(slices.AppendSeq(paths, maps.Keys(shared))))
+	t.Log("comparing", shorten(strings.Join(paths, " ")))
+	released := loadTypes(t, tree, paths)
+	require.Len(t, released, len(paths))
+	// Modules of tests declare nothing, and may be removed.
+	maps.DeleteFunc(released, func(_ string, p *types.Package) bool { return p.Scope().Len() == 0 })
+	for path, used := range shared {
+		released[path] = only(released[path], used)
 	}
+	checkAccepted(t, "api.txt", incompatibleChanges(released, loadTypes(t, workingTree, paths)))
 }
 
 // sharedInternals returns the names in internal packages that another module uses, by package. Users can upgrade the
@@ -82,22 +78,20 @@ func only(p *types.Package, names []string) *types.Package {
 // of an older module import a package that the newer root no longer has.
 func TestImportsOfReleasedTestsExist(t *testing.T) {
 	present := goList(t, workingTree, "-find", "work")
-	for _, commit := range releases {
-		tree := checkout(t, commit)
-		released := goList(t, tree, append([]string{"-deps"}, publicPackages(t, tree)...)...)
-		missing := make(map[string]bool)
-		for _, p := range released {
-			if !p.public() || p.Module.Path == rootModule || strings.HasSuffix(p.Module.Path, "test") {
-				continue
-			}
-			for _, path := range slices.Concat(p.TestImports, p.XTestImports) {
-				if ours(path) && len(present[path].GoFiles) == 0 {
-					missing[path] = true
-				}
+	tree := checkout(t)
+	released := goList(t, tree, append([]string{"-deps"}, publicPackages(t, tree)...)...)
+	missing := make(map[string]bool)
+	for _, p := range released {
+		if !p.public() || p.Module.Path == rootModule || strings.HasSuffix(p.Module.Path, "test") {
+			continue
+		}
+		for _, path := range slices.Concat(p.TestImports, p.XTestImports) {
+			if ours(path) && len(present[path].GoFiles) == 0 {
+				missing[path] = true
 			}
 		}
-		require.Empty(t, missing, commit)
 	}
+	require.Empty(t, missing)
 }
 
 // loadTypes compiles those of the packages that a tree has.

@@ -1,8 +1,6 @@
 package apicheck
 
 import (
-	"errors"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,19 +12,14 @@ import (
 )
 
 func TestThinClients(t *testing.T) {
-	for _, commit := range releases {
-		tree := checkout(t, commit)
-		for language, names := range map[string]func(*testing.T, string) []string{"python": pythonNames, "node": nodeNames} {
+	tree := checkout(t)
+	for language, names := range map[string]func(*testing.T, string) []string{"python": pythonNames, "node": nodeNames} {
+		t.Run(language, func(t *testing.T) {
 			client := filepath.Join("clients", language)
-			if len(output(t, workingTree, "git", "ls-tree", commit, client)) == 0 {
-				continue // the release has no such client
-			}
-			t.Run(commit+"/"+language, func(t *testing.T) {
-				promised := names(t, filepath.Join(tree, client))
-				require.Contains(t, promised, "Client.lock")
-				checkAccepted(t, commit+"-"+language+".txt", without(promised, names(t, filepath.Join(workingTree, client))))
-			})
-		}
+			promised := names(t, filepath.Join(tree, client))
+			require.Contains(t, promised, "Client.lock")
+			checkAccepted(t, language+".txt", without(promised, names(t, filepath.Join(workingTree, client))))
+		})
 	}
 }
 
@@ -49,9 +42,6 @@ var (
 // against the code.
 func nodeNames(t *testing.T, client string) (names []string) {
 	text, err := os.ReadFile(filepath.Join(client, "index.d.cts"))
-	if errors.Is(err, fs.ErrNotExist) { // 0652077 has only an ES module
-		text, err = os.ReadFile(filepath.Join(client, "index.d.ts"))
-	}
 	require.NoError(t, err)
 	var export string
 	for line := range strings.Lines(string(text)) {

@@ -108,7 +108,7 @@ func (p *probe) firstLine(line string, cmd *exec.Cmd) string {
 	return out.Text()
 }
 
-// run records the exit code and the JSON of a command, unless this release lacks the command.
+// run records the exit code and the JSON of a command, unless the release lacks the command.
 func (p *probe) run(want int, line string) {
 	if slices.Contains(p.commands, strings.Fields(line)[0]) {
 		p.recordJSON("quorumlock "+line, []byte(p.output(want, line)))

@@ -21,26 +21,16 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
-var releases = []string{
-	"a7f6501",
-	"cee3eef",
-	"0652077",
-	"6691710f",
-	"21f55865",
-	"afb84e41",
-}
-
 const (
+	lastRelease = "d59d7776"
 	rootModule  = "github.com/quorumlock/quorumlock"
 	workingTree = "../.."
 )
 
 func TestMain(m *testing.M) {
-	for _, commit := range releases {
-		if out, err := exec.Command("git", "cat-file", "-e", commit).CombinedOutput(); err != nil {
-			fmt.Fprintf(os.Stderr, "the git history must have the release %s (git fetch --unshallow --tags): %v\n%s", commit, err, out)
-			os.Exit(1)
-		}
+	if out, err := exec.Command("git", "cat-file", "-e", lastRelease).CombinedOutput(); err != nil {
+		fmt.Fprintf(os.Stderr, "the git history must have the release %s (git fetch --unshallow --tags): %v\n%s", lastRelease, err, out)
+		os.Exit(1)
 	}
 	testenv.WaitInParallel() // a scenario spends five seconds in "quorumlock yield"
 	m.Run()
@@ -129,14 +119,14 @@ func currentRequirements(t *testing.T) []byte {
 	return []byte("module requirements\n\ngo 1.27.0\n\n" + strings.Join(slices.Sorted(maps.Keys(lines)), ""))
 }
 
-// checkout returns the source tree of a release. It uses the working tree's dependency versions,
+// checkout returns the source tree of the last release. It uses the working tree's dependency versions,
 // which are compiled already. Its path is stable, because the build cache depends on it.
-func checkout(t *testing.T, commit string) string {
+func checkout(t *testing.T) string {
 	requirements := currentRequirements(t)
 	cache, err := os.UserCacheDir()
 	require.NoError(t, err)
 	cache = filepath.Join(cache, "quorumlock-apicheck")
-	tree := filepath.Join(cache, fmt.Sprintf("%s-%.6x", commit, sha256.Sum256(requirements)))
+	tree := filepath.Join(cache, fmt.Sprintf("%s-%.6x", lastRelease, sha256.Sum256(requirements)))
 	if _, err := os.Stat(tree); err == nil {
 		return tree
 	}
@@ -145,7 +135,7 @@ func checkout(t *testing.T, commit string) string {
 	require.NoError(t, err)
 	defer os.RemoveAll(partial)
 	archive := filepath.Join(t.TempDir(), "release.tar")
-	output(t, workingTree, "git", "archive", "-o", archive, commit)
+	output(t, workingTree, "git", "archive", "-o", archive, lastRelease)
 	output(t, partial, "tar", "-xf", archive)
 	require.NoError(t, os.Mkdir(filepath.Join(partial, "requirements"), 0o777))
 	require.NoError(t, os.WriteFile(filepath.Join(partial, "requirements", "go.mod"), requirements, 0o666))

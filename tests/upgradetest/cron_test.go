@@ -17,6 +17,8 @@ func TestCronRecords(t *testing.T) {
 	t.Run("rollback to 21f55865", func(t *testing.T) { testCronRecords(t, current, r21f55865) })
 	t.Run("upgrade from afb84e41", func(t *testing.T) { testCronRecords(t, afb84e41, current) })
 	t.Run("rollback to afb84e41", func(t *testing.T) { testCronRecords(t, current, afb84e41) })
+	t.Run("upgrade from d59d7776", func(t *testing.T) { testCronRecords(t, d59d7776, current) })
+	t.Run("rollback to d59d7776", func(t *testing.T) { testCronRecords(t, current, d59d7776) })
 }
 
 // testCronRecords lets one version record the runs of election.Cron, and the other version continue the jobs. Each job
@@ -48,7 +50,7 @@ func testCronRecords(t *testing.T, writer, reader *release) {
 func TestCronAttemptsCountAcrossVersions(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, protocol.Replica{Groups: 2}, 1)
-	c.start(t, afb84e41)
+	c.start(t, d59d7776)
 	c.awaitMaxLevel()
 	planned := []int64{time.Now().Add(-time.Minute).UnixMilli()}
 	runsWithin := func(maxAttempts int) []int64 {
@@ -59,7 +61,7 @@ func TestCronAttemptsCountAcrossVersions(t *testing.T) {
 	require.Equal(t, planned, runsWithin(2))
 
 	attempts := 2
-	for _, version := range []*release{current, afb84e41} {
+	for _, version := range []*release{current, d59d7776} {
 		c[0].restart(t, version)
 		require.Empty(t, runsWithin(attempts), "%s has counted too few attempts", version.name)
 		attempts++

@@ -12,7 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/tests/upgradetest/protocol"
 )
 
-// A client holds one lock through a whole rolling update from afb84e41 and its rollback, so the lock outlives two sets of
+// A client holds one lock through a whole rolling update from d59d7776 and its rollback, so the lock outlives two sets of
 // instances. As in deployment.yaml, the instances have no Dir. Their logs are then buffered, if the machine allows that.
 func TestLockOutlastsUpdateAndRollback(t *testing.T) {
 	t.Parallel()
@@ -23,17 +23,17 @@ func TestLockOutlastsUpdateAndRollback(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newInstances(t, protocol.Replica{Groups: 1, IsTemporary: true, Auth: auth})
-			c.start(t, afb84e41)
+			c.start(t, d59d7776)
 			id := c.awaitVoters(t)
 			c[0].requireAuthentication(auth)
-			updates := []update{{current, auth}, {afb84e41, auth}}
+			updates := []update{{current, auth}, {d59d7776, auth}}
 
 			// The client has no DNS to follow, so it gets the addresses of the successors in advance.
 			var successors cluster
 			for i := range len(updates) * len(c) {
 				successors = append(successors, newReplica(t, c[0].Replica, uint64(len(c)+1+i)))
 			}
-			client, _ := connect(t, afb84e41, slices.Concat(c, successors), "")
+			client, _ := connect(t, d59d7776, slices.Concat(c, successors), "")
 			hold := client.acquire("held throughout")
 
 			c.updateUnderLoad(t, updates, func(t *testing.T, i int, u update) {
@@ -53,12 +53,12 @@ func TestLockOutlastsUpdateAndRollback(t *testing.T) {
 func TestLockOutlastsUpdateAndRollbackOfPeersWithASecret(t *testing.T) {
 	t.Parallel()
 	auth := protocol.Auth{Secrets: []string{strings.Repeat("a", 32)}}
-	c := bootstrapFromPeers(t, afb84e41, protocol.Replica{Groups: 1, Auth: auth})
+	c := bootstrapFromPeers(t, d59d7776, protocol.Replica{Groups: 1, Auth: auth})
 	c[0].requireAuthentication(auth)
-	client, _ := connect(t, afb84e41, c, "")
+	client, _ := connect(t, d59d7776, c, "")
 	hold := client.acquire("held throughout")
 
-	c.updateUnderLoad(t, []update{{current, auth}, {afb84e41, auth}}, func(t *testing.T, i int, u update) {
+	c.updateUnderLoad(t, []update{{current, auth}, {d59d7776, auth}}, func(t *testing.T, i int, u update) {
 		c.restartReplica(t, i, u)
 		client.must("Validate", hold)
 		c[i].requireSees(hold)

@@ -21,10 +21,11 @@ func TestInstances(t *testing.T) {
 	t.Run("rolling update from 6691710f", func(t *testing.T) { testRollingUpdate(t, r6691710f) })
 	t.Run("rolling update from 21f55865", func(t *testing.T) { testRollingUpdate(t, r21f55865) })
 	t.Run("rolling update from afb84e41", func(t *testing.T) { testRollingUpdate(t, afb84e41) })
+	t.Run("rolling update from d59d7776", func(t *testing.T) { testRollingUpdate(t, d59d7776) })
 	t.Run("founded by 6691710f", func(t *testing.T) { testMixedFounding(t, r6691710f, current) })
 	t.Run("founded by current", func(t *testing.T) { testMixedFounding(t, current, r6691710f) })
-	t.Run("founded by afb84e41", func(t *testing.T) { testMixedFounding(t, afb84e41, current) })
-	t.Run("founded by current, beside afb84e41", func(t *testing.T) { testMixedFounding(t, current, afb84e41) })
+	t.Run("founded by d59d7776", func(t *testing.T) { testMixedFounding(t, d59d7776, current) })
+	t.Run("founded by current, beside d59d7776", func(t *testing.T) { testMixedFounding(t, current, d59d7776) })
 }
 
 // newInstances returns three listed instances that are not started yet. The first has the lowest address, so it is the founder.
@@ -151,7 +152,7 @@ func testMixedFounding(t *testing.T, founder, other *release) {
 	require.Greater(t, next.Token, hold.Token)
 	require.NotEqual(t, first, c.awaitVoters(t))
 	secondFounder := c[0]
-	if founder == afb84e41 || other == afb84e41 {
+	if founder == d59d7776 || other == d59d7776 {
 		secondFounder = survivor // if both versions know that rule, a process in its first minute defers to an older one
 	}
 	require.Regexp(t, "bootstrapping a new cluster|founding a cluster", string(secondFounder.child.ReadLog())) // 6691710f logs the second text

@@ -17,7 +17,7 @@ import (
 // from the instance.json of the former version. The third instance is the witness, so a slow restart does not matter.
 func TestInstancesResumeTheirReplicas(t *testing.T) {
 	t.Parallel()
-	for _, old := range []*release{r21f55865, afb84e41} {
+	for _, old := range []*release{r21f55865, afb84e41, d59d7776} {
 		t.Run(old.name+"/with Dir", func(t *testing.T) { testResumption(t, old, false) })
 		t.Run(old.name+"/without Dir", func(t *testing.T) { testResumption(t, old, true) })
 	}

@@ -128,6 +128,7 @@ func TestBackups(t *testing.T) {
 		{a7f6501, current, 1, 1}, {a7f6501, current, 4, largeID}, {cee3eef, current, 1, 1}, {cee3eef, current, 4, 1},
 		{r0652077, current, 4, 1}, {r6691710f, current, 4, 1}, {current, r0652077, 4, 1}, {current, r6691710f, 1, 1},
 		{r21f55865, current, 4, 1}, {current, r21f55865, 1, 1}, {afb84e41, current, 4, 1}, {current, afb84e41, 1, 1},
+		{d59d7776, current, 4, 1}, {current, d59d7776, 1, 1},
 	} {
 		t.Run(fmt.Sprintf("%s to %s/groups=%d/id=%d", test.from.name, test.to.name, test.groups, test.id), func(t *testing.T) {
 			t.Parallel()

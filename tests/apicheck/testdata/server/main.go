@@ -1,5 +1,5 @@
 // Command server runs one replica with a dashboard, metrics and some locks in use. It prints its
-// URL, and ends when its standard input does. It must compile against every release.
+// URL, and ends when its standard input does. It must compile against the last release too.
 package main
 
 import (
@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"reflect"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -20,16 +19,8 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard"
 	"github.com/quorumlock/quorumlock/metrics"
+	"github.com/quorumlock/quorumlock/remote"
 )
-
-// remoteHandler is set by remote.go, for releases that have package remote.
-var remoteHandler func(*quorumlock.Node) http.Handler
-
-// startJobs runs a scheduled job and an election. It is set by cron.go, for releases that have election.Cron.
-var startJobs = func(*quorumlock.Node) (stop func()) { return func() {} }
-
-// wrapDashboard is set by header_first.go, for releases.
-var wrapDashboard = func(h http.Handler) http.Handler { return h }
 
 func main() {
 	o := quorumlock.Options{
@@ -47,12 +38,10 @@ func main() {
 	populate(node)
 
 	mux := http.NewServeMux()
-	mux.Handle("/dashboard/", http.StripPrefix("/dashboard", wrapDashboard(dashboard.New(node, dashboard.Options{
+	mux.Handle("/dashboard/", http.StripPrefix("/dashboard", dashboard.New(node, dashboard.Options{
 		MaxHolds: 1024, ChangeMembers: true, Authorize: func(*http.Request, dashboard.Action) error { return nil },
-	}))))
-	if remoteHandler != nil {
-		mux.Handle("/remote/", http.StripPrefix("/remote", remoteHandler(node)))
-	}
+	})))
+	mux.Handle("/remote/", http.StripPrefix("/remote", remote.NewHandler(node, remote.HandlerOptions{})))
 	mux.Handle("/metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 	mux.HandleFunc("/descriptors", func(w http.ResponseWriter, _ *http.Request) {
 		descriptors := make(chan *prometheus.Desc)
@@ -77,10 +66,7 @@ func populate(node *quorumlock.Node) {
 	ctx := context.Background()
 	check(node.Ready(ctx))
 	await(func() bool { s := node.Status(); return s.Level == s.MaxLevel })
-	await(func() bool { // the leader gives the cluster its ID a moment later, in releases that have one
-		id := reflect.ValueOf(node.Status()).FieldByName("ClusterID")
-		return !id.IsValid() || id.String() != ""
-	})
+	await(func() bool { return node.Status().ClusterID != "" }) // the leader gives the cluster its ID a moment later
 	must(node.ClaimTick(ctx, "nightly", 1))
 	must(must(node.OpenSession(ctx)).Acquire(ctx, "evicted"))
 	must(node.Acquire(ctx, "revoked"))
