@@ -15,7 +15,6 @@
 //		Discover: quorumlock.DNS("app-peers:7000"),
 //		Cluster:  "billing-prod",
 //		Secrets:  []string{os.Getenv("QUORUMLOCK_SECRET")}, // the same in all instances
-//		Logger:   slog.Default(),
 //	})
 //	if err != nil {
 //		return err
@@ -67,8 +66,8 @@
 // [LockDelay] keeps a lost lock unavailable for a while. [Node.Describe], [Node.List], [Node.Sessions] and [Node.Watch]
 // report holders and waiters.
 //
-// Every lock belongs to a [Session], a lease that the node renews in the background. When a session ends, its locks are
-// released at once. Acquire and Do use the node's default session, and [Node.OpenSession] opens others.
+// Every lock belongs to a [Session], a lease that the node renews in the background. When a session ends, so do its
+// holds. Acquire and Do use the node's default session, and [Node.OpenSession] opens others.
 //
 // # Guarantees
 //

@@ -36,7 +36,8 @@ const (
 
 // These releases have shipped a deployment.yaml.
 const (
-	lastRelease    = "afb84e41"
+	lastRelease    = "d59d7776"
+	openRelease    = "afb84e41" // its manifest needs no secret, and lets one node get a quorum
 	unnamedRelease = "6691710f" // its manifest has neither a cluster name nor the label "quorumlock"
 )
 

@@ -54,7 +54,7 @@ build_release() { # COMMIT IMAGE
 	git archive "$1" | tar -x -C "$work/$1"
 	go -C "$work/$1" build -trimpath -ldflags='-s -w' -o "$work/$2/app" ./examples/kubernetes
 }
-build_release afb84e41 released
+build_release d59d7776 released
 build_release 6691710f unnamed # its manifest gives the cluster no name
 for image in lease migrating released unnamed; do
 	printf 'FROM scratch\nCOPY app /\nENTRYPOINT ["/app"]\n' >"$work/$image/Dockerfile"

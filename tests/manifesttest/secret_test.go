@@ -24,12 +24,12 @@ func (c *cluster) deletePeersSecret() {
 	c.kubectl("delete", "secret", "app-peers")
 }
 
-// changeSecret follows the manual from a Deployment of the last release, which has no secret. It applies the new manifest,
+// changeSecret follows the manual from a Deployment that has no secret. It applies the new manifest,
 // whose pods wait for the Secret. It then turns the secret on, rotates it and turns it off.
 func (d *deployment) changeSecret() {
 	d.deletePeersSecret()
 	d.image = releasedImage
-	d.apply(d.releasedManifest(lastRelease))
+	d.apply(d.releasedManifest(openRelease))
 	d.settle()
 	d.awaitRollout()
 	began := time.Now()
