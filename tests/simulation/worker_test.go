@@ -112,7 +112,9 @@ func (k *worker) lock(names []string, t Terms, keep time.Duration) {
 	if err != nil {
 		k.conclude(claims, refused, err)
 		k.note(func() { claims[0].Busy = t.Wait == 0 && !t.Set && errors.Is(err, quorumlock.ErrHeld) })
-		k.expect(err)
+		if meetsOutage := t.Wait == 0 && errors.Is(err, quorumlock.ErrNoQuorum); !meetsOutage { // noFalseOutage checks that one
+			k.expect(err)
+		}
 		return
 	}
 	k.use(h, claims, keep)
