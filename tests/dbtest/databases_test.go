@@ -64,7 +64,7 @@ func openSQLite(t *testing.T) *database {
 		"id INTEGER PRIMARY KEY AUTOINCREMENT, resource INTEGER NOT NULL, token BIGINT NOT NULL")
 }
 
-func openPostgres(t *testing.T, mode pgx.QueryExecMode) *database {
+func openPostgres(t testing.TB, mode pgx.QueryExecMode) *database {
 	url, named := os.LookupEnv("QUORUMLOCK_TEST_POSTGRES")
 	if !named {
 		url = localPostgres
@@ -78,7 +78,7 @@ func openPostgres(t *testing.T, mode pgx.QueryExecMode) *database {
 		"id BIGSERIAL PRIMARY KEY, resource INTEGER NOT NULL, token BIGINT NOT NULL")
 }
 
-func openMySQL(t *testing.T, change func(*mysql.Config)) *database {
+func openMySQL(t testing.TB, change func(*mysql.Config)) *database {
 	dsn, named := os.LookupEnv("QUORUMLOCK_TEST_MYSQL")
 	if !named {
 		dsn = localMySQL
@@ -96,7 +96,7 @@ func openMySQL(t *testing.T, change func(*mysql.Config)) *database {
 }
 
 // answers skips the test if no server answers, unless the user named one.
-func answers(t *testing.T, db *sql.DB, variable string, named bool) {
+func answers(t testing.TB, db *sql.DB, variable string, named bool) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	err := db.PingContext(ctx)
@@ -114,7 +114,7 @@ var tables atomic.Int64
 
 // prepare makes the tables under names that no other test or process uses, and
 // removes them in the end.
-func prepare(t *testing.T, d *database, columns string) *database {
+func prepare(t testing.TB, d *database, columns string) *database {
 	unique := fmt.Sprintf("%d_%d_%d", os.Getpid(), time.Now().UnixNano(), tables.Add(1))
 	fenced := "Fencing_" + unique
 	d.table, d.ledger = fenced, "ledger_"+unique
@@ -139,14 +139,14 @@ func (d *database) quote(name string) string {
 	return `"` + name + `"`
 }
 
-func (d *database) drop(t *testing.T, table string) {
+func (d *database) drop(t testing.TB, table string) {
 	// t.Context has ended when cleanups run.
 	if _, err := d.ExecContext(context.Background(), "DROP TABLE IF EXISTS "+d.quote(table)); err != nil {
 		t.Errorf("drop %s: %v", table, err)
 	}
 }
 
-func (d *database) exec(t *testing.T, query string) {
+func (d *database) exec(t testing.TB, query string) {
 	t.Helper()
 	_, err := d.ExecContext(t.Context(), query)
 	must(t, err)
@@ -203,7 +203,7 @@ func (d *database) entries(t *testing.T) []entry {
 	return all
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

@@ -38,7 +38,7 @@ type pgxClient struct {
 }
 
 // viaPgx returns a client with a pool of its own. configure may be nil.
-func (d *database) viaPgx(t *testing.T, configure func(*pgx.ConnConfig)) pgxClient {
+func (d *database) viaPgx(t testing.TB, configure func(*pgx.ConnConfig)) pgxClient {
 	config, err := pgxpool.ParseConfig(cmp.Or(os.Getenv("QUORUMLOCK_TEST_POSTGRES"), localPostgres))
 	must(t, err)
 	config.MaxConns = 20
