@@ -9,7 +9,6 @@ import (
 	"net/http/httptest"
 	"os"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -26,7 +25,7 @@ import (
 // This file contains the code of docs/FENCING.md. internal/testing/guidetest compares the two, and TestRecipes runs it.
 
 func createFence(ctx context.Context, db *sql.DB) (*sqlfence.Fence, error) {
-	fence, err := sqlfence.New(sqlfence.PostgreSQL, sqlfence.IdleTimeout(10*time.Second))
+	fence, err := sqlfence.New(sqlfence.PostgreSQL)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +46,7 @@ func pay(ctx context.Context, node *quorumlock.Node, db *sql.DB, fence *sqlfence
 }
 
 func createFenceWithPgx(ctx context.Context, pool *pgxpool.Pool) (*sqlfence.Fence, error) {
-	fence, err := sqlfence.New(sqlfence.PostgreSQL, sqlfence.IdleTimeout(10*time.Second))
+	fence, err := sqlfence.New(sqlfence.PostgreSQL)
 	if err != nil {
 		return nil, err
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
 	_ "modernc.org/sqlite"             // the driver "sqlite"
@@ -37,7 +36,7 @@ func openLedger(source string) (_ *ledger, err error) {
 		driver, dialect, source = "sqlite", sqlfence.SQLite, "file:"+source+"?_pragma=busy_timeout(10000)&_txlock=immediate"
 	}
 	l := new(ledger)
-	if l.fence, err = sqlfence.New(dialect, sqlfence.IdleTimeout(10*time.Second)); err != nil {
+	if l.fence, err = sqlfence.New(dialect); err != nil {
 		return nil, err
 	}
 	l.db, err = sql.Open(driver, source)

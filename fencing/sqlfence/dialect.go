@@ -9,7 +9,7 @@ import (
 type Dialect int
 
 const (
-	// PostgreSQL requires version 9.5 or later.
+	// PostgreSQL requires version 9.6 or later.
 	PostgreSQL Dialect = iota + 1
 	// MySQL also covers MariaDB. It requires InnoDB, which every version includes.
 	MySQL
@@ -45,9 +45,9 @@ type statements struct {
 	lockRows      string // MySQL: creates or locks a resource's token row and counter row, without changing existing ones
 	readRows      string // MySQL: reads those rows from the transaction's snapshot
 	setCounter    string // MySQL: updates the counter row
-	setTimeouts   string // PostgreSQL with IdleTimeout: lowers the timeouts for the transaction
-	hasWaitedLong string // PostgreSQL with IdleTimeout: the condition for a long wait
-	timedUpsert   string // PostgreSQL with IdleTimeout: the upsert, which fails after a long wait
+	setTimeouts   string // PostgreSQL: lowers the timeouts for the transaction
+	hasWaitedLong string // PostgreSQL: the condition for a long wait
+	timedUpsert   string // PostgreSQL: the upsert, which fails after a long wait
 }
 
 // Resource names are stored as bytes in every dialect. Depending on its collation, a text column ignores case or

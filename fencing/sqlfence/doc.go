@@ -72,12 +72,12 @@
 //
 // # A holder that dies in a transaction
 //
-// A dead machine does not close its connections, so its transaction can keep the row locked for hours. The option
-// [IdleTimeout] prevents that if every writer sets it. In MySQL and MariaDB, Admit then fails unless the transaction
-// comes from [Fence.Transact]. A live holder can exceed the timeout too, for example in a slow loop over a query's rows.
-// It gets the driver's error from its next statement or from Commit, and may retry while it holds the lock.
+// A dead machine does not close its connections, so its transaction keeps the row locked. The database therefore rolls
+// back a fenced transaction whose client has been silent for 45 s: see [IdleTimeout]. In MySQL and MariaDB, that needs a
+// transaction from [Fence.Transact]. A live holder can exceed the timeout too, for example in a slow loop over a query's
+// rows. It gets the driver's error from its next statement or from Commit, and may retry while it holds the lock.
 //
-// With the option, Admit retries after a long wait, so that a dead holder's waiting transactions do not each hold the
+// Admit retries after a long wait, so that a dead holder's waiting transactions do not each hold the
 // row for a whole timeout. In MySQL and MariaDB, innodb_lock_wait_timeout limits all attempts together. Other lock and
 // statement timeouts apply to each attempt. In PostgreSQL each Admit is a subtransaction, and more than 64 in one
 // transaction can slow the server.

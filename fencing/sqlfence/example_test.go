@@ -3,7 +3,6 @@ package sqlfence_test
 import (
 	"context"
 	"database/sql"
-	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/fencing/sqlfence"
@@ -12,13 +11,13 @@ import (
 // Check and write in one transaction. The same with a real driver, run and its
 // output checked, is the example of tests/dbtest.
 func ExampleFence_Admit() {
-	fence, err := sqlfence.New(sqlfence.PostgreSQL, sqlfence.IdleTimeout(10*time.Second)) // once, beside sql.Open
+	fence, err := sqlfence.New(sqlfence.PostgreSQL) // once, beside sql.Open
 	if err != nil {
 		panic(err)
 	}
 
 	settle := func(ctx context.Context, db *sql.DB, invoice string, token fencing.Token) error {
-		tx, err := db.BeginTx(ctx, nil) // in MySQL and MariaDB, IdleTimeout needs fence.Transact instead
+		tx, err := db.BeginTx(ctx, nil) // in MySQL and MariaDB, prefer fence.Transact, which has the idle timeout
 		if err != nil {
 			return err
 		}

@@ -21,10 +21,12 @@ const DefaultTable = "quorumlock_fencing"
 // Fence checks fencing tokens against one table of a database, which stores the highest admitted token of each
 // resource. It holds no connection, and is safe for concurrent use.
 type Fence struct {
-	dialect     Dialect
-	table       string
-	sql         statements
-	idleTimeout *time.Duration // nil without the option
+	dialect Dialect
+	table   string
+	sql     statements
+
+	idleTimeout      time.Duration
+	isIdleTimeoutSet bool // by the option
 }
 
 // Option changes a default of [New].
@@ -40,7 +42,7 @@ func Table(name string) Option {
 
 // New returns a Fence, or an error if the dialect is unknown or an option is invalid. It does not access a database.
 func New(dialect Dialect, opts ...Option) (*Fence, error) {
-	f := &Fence{dialect: dialect, table: DefaultTable}
+	f := &Fence{dialect: dialect, table: DefaultTable, idleTimeout: defaultIdleTimeout}
 	for _, opt := range opts {
 		if opt != nil {
 			opt(f)
@@ -125,12 +127,12 @@ func (f *Fence) admit(ctx context.Context, tx *sql.Tx, resource string, t fencin
 	if tx == nil {
 		return errNilTx
 	}
-	admit := f.admitByConditionalUpsert
-	switch {
-	case f.dialect == MySQL:
+	admit := f.admitSQLite
+	switch f.dialect {
+	case MySQL:
 		admit = mysqlAdmit
-	case f.dialect == PostgreSQL && f.idleTimeout != nil:
-		admit = f.admitPostgreSQLWithTimeout
+	case PostgreSQL:
+		admit = f.admitPostgreSQL
 	}
 	return f.wrapAdmissionError(admit(ctx, tx, resource, t), resource, t)
 }
@@ -160,8 +162,8 @@ func (f *Fence) wrapAdmissionError(err error, resource string, t fencing.Token) 
 	return fmt.Errorf("sqlfence: token %d for %q not checked: %w", t, resource, err)
 }
 
-// admitByConditionalUpsert admits t in PostgreSQL and SQLite. The number of affected rows shows whether t was admitted.
-func (f *Fence) admitByConditionalUpsert(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
+// admitSQLite admits t in SQLite. The number of affected rows shows whether t was admitted.
+func (f *Fence) admitSQLite(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
 	result, err := tx.ExecContext(ctx, f.sql.upsert, []byte(resource), int64(t))
 	if err != nil {
 		return err

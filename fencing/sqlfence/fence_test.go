@@ -69,17 +69,20 @@ func TestAdmitVerdicts(t *testing.T) {
 		db      script
 		want    error
 	}{
-		"one row":                     {PostgreSQL, script{rows: 1}, nil},
-		"no row":                      {PostgreSQL, script{rows: 0, token: 9}, stale(9)},
-		"no row, and the read fails":  {PostgreSQL, script{rows: 0, readErr: broken}, stale(0)},
-		"the upsert fails":            {PostgreSQL, script{execErr: broken}, broken},
-		"the rows are unknown":        {PostgreSQL, script{rowsErr: broken}, broken},
-		"SQLite, no row":              {SQLite, script{rows: 0, token: 9}, stale(9)},
-		"MySQL, equal":                {MySQL, script{rows: 0, token: 5}, nil},
-		"MySQL, higher":               {MySQL, script{rows: 2, token: 9}, stale(9)},
-		"MySQL, the rows are unknown": {MySQL, script{rowsErr: broken, token: 5}, nil},
-		"MySQL, the upsert fails":     {MySQL, script{execErr: broken, token: 5}, broken},
-		"MySQL, the read fails":       {MySQL, script{readErr: broken}, broken},
+		"one row":                      {PostgreSQL, script{rows: 1}, nil},
+		"no row":                       {PostgreSQL, script{rows: 0, token: 9}, stale(9)},
+		"no row, and the read fails":   {PostgreSQL, script{rows: 0, readErr: broken}, stale(0)},
+		"the timeouts cannot be set":   {PostgreSQL, script{rows: 1, execErr: broken}, broken},
+		"the upsert fails":             {PostgreSQL, script{rowsErr: broken}, broken},
+		"SQLite, one row":              {SQLite, script{rows: 1}, nil},
+		"SQLite, no row":               {SQLite, script{rows: 0, token: 9}, stale(9)},
+		"SQLite, the upsert fails":     {SQLite, script{execErr: broken}, broken},
+		"SQLite, the rows are unknown": {SQLite, script{rowsErr: broken}, broken},
+		"MySQL, equal":                 {MySQL, script{rows: 0, token: 5}, nil},
+		"MySQL, higher":                {MySQL, script{rows: 2, token: 9}, stale(9)},
+		"MySQL, the rows are unknown":  {MySQL, script{rowsErr: broken, token: 5}, nil},
+		"MySQL, the upsert fails":      {MySQL, script{execErr: broken, token: 5}, broken},
+		"MySQL, the read fails":        {MySQL, script{readErr: broken}, broken},
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := admitOn(t, c.dialect, &c.db, 5)
@@ -226,6 +229,9 @@ func (s *script) ExecContext(context.Context, string, []driver.NamedValue) (driv
 func (s *script) QueryContext(_ context.Context, query string, keys []driver.NamedValue) (driver.Rows, error) {
 	if strings.HasPrefix(query, "SHOW") {
 		return &oneRow{columns: 2}, nil
+	}
+	if strings.HasPrefix(query, "WITH admitted") { // PostgreSQL's upsert, which returns the number of rows
+		return &oneRow{token: s.rows, columns: 1}, s.rowsErr
 	}
 	return &oneRow{token: s.token, columns: len(keys)}, s.readErr
 }

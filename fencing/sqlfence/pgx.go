@@ -28,7 +28,7 @@ import (
 // A rejection aborts tx, and PostgreSQL logs it as an error that quotes "sqlfence: stale token". If tx is nested in another
 // transaction, a rollback of tx undoes the admission. The outer transaction must then not write without its own admission.
 //
-// AdmitPgx takes one round trip, also with [IdleTimeout], in each of pgx's query execution modes. It prepares no
+// AdmitPgx takes one round trip in each of pgx's query execution modes. It prepares no
 // statement. So a tracer sees the token and the resource's name, in hexadecimal, as part of the SQL text.
 func AdmitPgx[Tag any](ctx context.Context, f *Fence, tx interface {
 	Exec(ctx context.Context, sql string, args ...any) (Tag, error)
@@ -43,7 +43,7 @@ func AdmitPgx[Tag any](ctx context.Context, f *Fence, tx interface {
 	}
 	first, retry := f.pgxQueries(resource, t)
 	_, err := tx.Exec(ctx, first)
-	for err != nil && retry != "" && strings.Contains(err.Error(), waitedLong) {
+	for err != nil && strings.Contains(err.Error(), waitedLong) {
 		_, err = tx.Exec(ctx, retry)
 	}
 	if admitted, isStale := parseRejection(err); isStale {
@@ -108,11 +108,7 @@ var rejection = regexp.MustCompile(`sqlfence: stale token, the table has (\d+)`)
 // or if it only looks like one and commits each statement.
 func (f *Fence) pgxQueries(resource string, t fencing.Token) (first, retry string) {
 	const release = "RELEASE " + setSavepoint
-	upsert := fmt.Sprintf(upsertOrFail, f.sql.quotedTable, resource, int64(t), cmp.Or(f.sql.hasWaitedLong, "false"))
-	if f.idleTimeout == nil {
-		// Nothing is retried, so the upsert needs no subtransaction. An empty one costs no transaction ID.
-		return joinStatements(setSavepoint, release, upsert), ""
-	}
+	upsert := fmt.Sprintf(upsertOrFail, f.sql.quotedTable, resource, int64(t), f.sql.hasWaitedLong)
 	// The timeouts come first, so that the transaction never holds the row without them, and a retry does not undo them.
 	return joinStatements(f.sql.setTimeouts, setSavepoint, upsert, release), joinStatements("ROLLBACK TO "+setSavepoint, upsert, release)
 }

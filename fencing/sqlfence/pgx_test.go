@@ -8,7 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A misreadTx fails each query with the text of a retry. PostgreSQL accepts an empty query.
+var errClosed = errors.New("closed")
+
+// A misreadTx fails three queries with the text of a retry, and then breaks. PostgreSQL accepts an empty query.
 type misreadTx struct{ calls int }
 
 func (tx *misreadTx) Exec(_ context.Context, sql string, _ ...any) (int, error) {
@@ -17,7 +19,7 @@ func (tx *misreadTx) Exec(_ context.Context, sql string, _ ...any) (int, error) 
 		return 0, nil
 	}
 	if tx.calls > 3 {
-		return 0, errors.New("closed")
+		return 0, errClosed
 	}
 	return 0, errors.New(waitedLong)
 }
@@ -27,5 +29,5 @@ func (*misreadTx) Rollback(context.Context) error { return nil }
 func TestAMisreadErrorAdmitsNothing(t *testing.T) {
 	f, err := New(PostgreSQL)
 	require.NoError(t, err)
-	require.ErrorContains(t, AdmitPgx(t.Context(), f, new(misreadTx), "a", 1), waitedLong)
+	require.ErrorIs(t, AdmitPgx(t.Context(), f, new(misreadTx), "a", 1), errClosed)
 }

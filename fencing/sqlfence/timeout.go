@@ -6,23 +6,25 @@ import (
 )
 
 const (
+	// defaultIdleTimeout frees the row within about a minute, and usually before MySQL's default lock wait of 50 s ends.
+	// It outlasts a call with the common timeout of 30 s.
+	defaultIdleTimeout = 45 * time.Second
+
 	minIdleTimeout = time.Second // MySQL and TCP keepalives count in seconds
 	maxIdleTimeout = 12 * time.Hour
 )
 
-// IdleTimeout makes the database roll back a fenced transaction, and close its connection, once the client has been
-// silent for d. Without it, a holder whose machine dies after Admit can block the next holder for hours. With it, the
-// resource is free about 1.5 times d after the death at the latest.
+// IdleTimeout sets how long the client of a fenced transaction may be silent. The database then rolls the transaction
+// back, and closes its connection. The default is 45 s. If a holder's machine dies after Admit, the resource is free about
+// 1.5 times d after the death at the latest.
 //
-// Check two things before you set it:
+// Raise d if a healthy transaction pauses for longer between two statements. A slow loop over a query's rows counts as one
+// pause, in PostgreSQL too: once the rows are buffered, reading them sends nothing to the database.
 //
-//   - In MySQL and MariaDB, every transaction that calls Admit must come from [Fence.Transact]. With this option, Admit
-//     fails in a transaction from BeginTx.
-//   - A healthy transaction is rolled back too if the database sees no activity for d. That includes a slow loop over a
-//     query's rows, in PostgreSQL too: once the rows are buffered, reading them sends nothing to the database. So d must
-//     exceed the time of the whole loop, not only the time for one row.
+// In MySQL and MariaDB, the timeout applies only to a transaction from [Fence.Transact]. If you set this option, Admit
+// fails in any other transaction.
 //
-// It does not bound:
+// The timeout does not bound:
 //
 //   - a statement that still runs, or waits for another lock. Set a statement timeout.
 //   - a death partway through a request or COPY, behind a proxy to PostgreSQL. Set keepalives in the proxy. For
@@ -36,30 +38,27 @@ const (
 // database sees, not the time in which the database executes a statement. Stricter limits of the session stay in force,
 // and other transactions on the same connection are not affected.
 //
-// PostgreSQL must be version 9.6 or later. In SQLite the option has no effect, since a process's locks end with it.
+// In SQLite the timeout has no effect, since a process's locks end with it.
 //
 // In PostgreSQL, also behind PgBouncer in transaction mode, it lowers idle_in_transaction_session_timeout,
 // tcp_user_timeout, tcp_keepalives_idle and tcp_keepalives_interval. In MySQL and MariaDB it lowers wait_timeout,
-// net_read_timeout, net_write_timeout and the idle transaction timeouts, in three round trips. Each Admit takes two more
-// in either, but [AdmitPgx] takes none. A holder that pauses too long gets SQLSTATE 25P03, error 4031 or a broken
+// net_read_timeout, net_write_timeout and the idle transaction timeouts.
+// A holder that pauses too long gets SQLSTATE 25P03, error 4031 or a broken
 // connection.
 //
 // After waiting for half of d, Admit retries, and others can overtake it. So choose over twice the usual wait for the
 // row. PostgreSQL logs the retry as an error that quotes "sqlfence: retrying after a long lock wait".
 func IdleTimeout(d time.Duration) Option {
-	return func(f *Fence) { f.idleTimeout = &d }
+	return func(f *Fence) { f.idleTimeout, f.isIdleTimeoutSet = d, true }
 }
 
-// applyIdleTimeout validates the option, and adds the statements that it needs.
+// applyIdleTimeout validates the timeout, and adds the statements that it needs.
 func (f *Fence) applyIdleTimeout() error {
-	if f.idleTimeout == nil {
-		return nil
-	}
-	if d := *f.idleTimeout; d < minIdleTimeout || d > maxIdleTimeout {
+	if d := f.idleTimeout; d < minIdleTimeout || d > maxIdleTimeout {
 		return fmt.Errorf("sqlfence: IdleTimeout is %v, but must be between %v and %v", d, minIdleTimeout, maxIdleTimeout)
 	}
 	if f.dialect == PostgreSQL {
-		d := time.Duration(ceilSeconds(*f.idleTimeout)) * time.Second
+		d := time.Duration(ceilSeconds(f.idleTimeout)) * time.Second
 		f.sql.setTimeouts = fmt.Sprintf(setTimeoutsPostgreSQL, d.Milliseconds(), ceilSeconds(d/2), ceilSeconds(d/4))
 		f.sql.hasWaitedLong = fmt.Sprintf(hasWaitedLongPostgreSQL, d.Milliseconds()/2)
 		f.sql.timedUpsert = fmt.Sprintf(timedUpsertPostgreSQL, f.sql.upsert, f.sql.hasWaitedLong)

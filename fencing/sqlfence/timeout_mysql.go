@@ -40,7 +40,7 @@ type mysqlSession struct {
 	timeouts          map[string]int64 // seconds, by variable
 }
 
-func (f *Fence) transactMySQLWithTimeout(ctx context.Context, db *sql.DB, opts *sql.TxOptions, fn func(*sql.Tx) error) error {
+func (f *Fence) transactMySQL(ctx context.Context, db *sql.DB, opts *sql.TxOptions, fn func(*sql.Tx) error) error {
 	conn, err := db.Conn(ctx)
 	if err != nil {
 		return fmt.Errorf("sqlfence: begin: %w", err)
@@ -50,7 +50,7 @@ func (f *Fence) transactMySQLWithTimeout(ctx context.Context, db *sql.DB, opts *
 	if err != nil {
 		return fmt.Errorf("sqlfence: read the session's timeouts: %w", err)
 	}
-	lower, restore := session.statements(ceilSeconds(*f.idleTimeout))
+	lower, restore := session.statements(ceilSeconds(f.idleTimeout))
 	defer func() {
 		if _, err := conn.ExecContext(ctx, restore); err != nil {
 			_ = conn.Raw(func(any) error { return driver.ErrBadConn }) // keeps it out of the pool
@@ -103,17 +103,17 @@ func (s *mysqlSession) statements(limit int64) (lower, restore string) {
 	return "SET SESSION " + strings.Join(lowered, ", "), strings.Join(restored, ", ")
 }
 
-// lockMySQL calls lock, which locks a resource's rows. With IdleTimeout it splits the session's lock wait into short
+// lockMySQL calls lock, which locks a resource's rows. In Transact it splits the session's lock wait into short
 // attempts, so that a dead client's transactions leave the queue. Each would otherwise hold the row for a whole timeout.
 func (f *Fence) lockMySQL(ctx context.Context, tx *sql.Tx, lock func() error) error {
-	if f.idleTimeout == nil {
-		return lock()
+	entry, isFromTransact := mysqlSessions.Load(tx)
+	if !isFromTransact {
+		if f.isIdleTimeoutSet {
+			return errors.New("in MySQL and MariaDB, IdleTimeout needs a transaction from this fence's Transact")
+		}
+		return lock() // an ORM or the caller has begun tx, which is fenced all the same
 	}
-	entry, ok := mysqlSessions.Load(tx)
-	if !ok {
-		return errors.New("in MySQL and MariaDB, IdleTimeout needs a transaction from this fence's Transact")
-	}
-	session, attempt := entry.(*mysqlSession), max(1, ceilSeconds(*f.idleTimeout)/2)
+	session, attempt := entry.(*mysqlSession), max(1, ceilSeconds(f.idleTimeout)/2)
 	// If a timeout rolled back all of tx, the next attempt and the caller's writes would autocommit, unfenced.
 	if session.rollbackOnTimeout || session.lockWait <= attempt {
 		return lock()

@@ -39,8 +39,8 @@ SELECT CAST(CASE WHEN %s
 	THEN '` + waitedLong + `' ELSE count(*)::text END AS bigint) FROM admitted`
 )
 
-// admitPostgreSQLWithTimeout sets the timeouts before it locks the row, so that tx never holds the row without them.
-func (f *Fence) admitPostgreSQLWithTimeout(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
+// admitPostgreSQL sets the timeouts before it locks the row, so that tx never holds the row without them.
+func (f *Fence) admitPostgreSQL(ctx context.Context, tx *sql.Tx, resource string, t fencing.Token) error {
 	if _, err := tx.ExecContext(ctx, f.sql.setTimeouts+"; "+setSavepoint); err != nil {
 		return err
 	}

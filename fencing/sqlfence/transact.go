@@ -11,15 +11,15 @@ import (
 // end the transaction. If fn fails or panics, or ctx ends, the transaction is rolled back. An error of fn is returned
 // unchanged, and the driver's errors are wrapped. opts may be nil.
 //
-// It works with every dialect, but only [IdleTimeout] in MySQL and MariaDB needs it. Their timeouts belong to the
-// session, so Transact restores them before the connection returns to the pool, or else closes it. fn must not change
-// them.
+// It works with every dialect. In MySQL and MariaDB, only a transaction of Transact has [IdleTimeout]. Their timeouts
+// belong to the session, so Transact restores them before the connection returns to the pool, or else closes it. fn must
+// not change them.
 func (f *Fence) Transact(ctx context.Context, db *sql.DB, opts *sql.TxOptions, fn func(*sql.Tx) error) error {
 	if ctx == nil || db == nil || fn == nil {
 		return errors.New("sqlfence: transact: nil context, database or function")
 	}
-	if f.dialect == MySQL && f.idleTimeout != nil {
-		return f.transactMySQLWithTimeout(ctx, db, opts, fn)
+	if f.dialect == MySQL {
+		return f.transactMySQL(ctx, db, opts, fn)
 	}
 	return transact(ctx, db, opts, fn)
 }

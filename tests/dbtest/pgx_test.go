@@ -10,7 +10,6 @@ import (
 	"reflect"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -52,14 +51,9 @@ func (d *database) viaPgx(t testing.TB, configure func(*pgx.ConnConfig)) pgxClie
 	return pgxClient{d, pool}
 }
 
-// onPgx runs a test on PostgreSQL, with and without IdleTimeout. The two send different queries.
+// onPgx runs a test on PostgreSQL.
 func onPgx(t *testing.T, test func(*testing.T, pgxClient)) {
-	t.Run("plain", func(t *testing.T) { test(t, openPostgres(t, pgx.QueryExecModeCacheStatement).viaPgx(t, nil)) })
-	t.Run("IdleTimeout", func(t *testing.T) {
-		d := openPostgres(t, pgx.QueryExecModeCacheStatement)
-		d.fence = d.bounded(t, time.Minute)
-		test(t, d.viaPgx(t, nil))
-	})
+	test(t, openPostgres(t, pgx.QueryExecModeCacheStatement).viaPgx(t, nil))
 }
 
 func (c pgxClient) beginPgx(t *testing.T, level pgx.TxIsoLevel) pgx.Tx {

@@ -37,7 +37,7 @@ func (c *countingConn) Read(p []byte) (int, error) {
 
 func TestRoundTripsOfAFencedWrite(t *testing.T) {
 	d := openPostgres(t, pgx.QueryExecModeCacheStatement)
-	ctx, f := t.Context(), d.bounded(t, time.Minute)
+	ctx, f := t.Context(), d.fence
 	var roundTrips atomic.Int64
 	counted := func(mode pgx.QueryExecMode) pgxClient {
 		return d.viaPgx(t, func(config *pgx.ConnConfig) {
@@ -60,14 +60,13 @@ func TestRoundTripsOfAFencedWrite(t *testing.T) {
 			want++ // in this mode, the application's own write takes two
 		}
 		c := counted(mode)
-		require.Equal(t, want, count(func() error { return c.fencedPgx(ctx, f, "a", 1) }), "%v, with IdleTimeout", mode)
-		require.Equal(t, want, count(func() error { return c.fencedPgx(ctx, d.fence, "a", 1) }), "%v", mode)
+		require.Equal(t, want, count(func() error { return c.fencedPgx(ctx, f, "a", 1) }), "%v", mode)
 	}
 
 	wrapped := *d
 	wrapped.DB = stdlib.OpenDBFromPool(counted(pgx.QueryExecModeCacheStatement).pool)
 	defer wrapped.Close()
-	require.EqualValues(t, 6, count(func() error { return wrapped.fenced(ctx, f, 1, nil) }), "database/sql, with IdleTimeout")
+	require.EqualValues(t, 6, count(func() error { return wrapped.fenced(ctx, f, 1, nil) }), "database/sql")
 }
 
 func TestPgxTimeoutsEndWithTheTransaction(t *testing.T) {
@@ -81,12 +80,14 @@ func TestPgxTimeoutsEndWithTheTransaction(t *testing.T) {
 		return value
 	}
 	before := timeout()
-	must(t, pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
-		must(t, sqlfence.AdmitPgx(ctx, c.bounded(t, 20*time.Second), tx, "a", 1))
-		require.Equal(t, "20s", timeout())
-		return nil
-	}))
-	require.Equal(t, before, timeout())
+	for want, f := range map[string]*sqlfence.Fence{"45s": c.fence, "20s": c.bounded(t, 20*time.Second), "1h": c.bounded(t, time.Hour)} {
+		must(t, pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
+			must(t, sqlfence.AdmitPgx(ctx, f, tx, "a", 1))
+			require.Equal(t, want, timeout())
+			return nil
+		}))
+		require.Equal(t, before, timeout())
+	}
 }
 
 // The successor waits for more than half of its own timeout, and so has to retry.

@@ -149,9 +149,10 @@ func TestTimeoutsEndWithTheTransaction(t *testing.T) {
 			require.Equal(t, before, d.timeouts(t, d.QueryRow), name)
 		}
 		must(t, d.fenced(t.Context(), d.fence, 1, func(tx *sql.Tx) error {
-			require.Equal(t, before, d.timeouts(t, tx.QueryRow), "without the option")
+			require.Equal(t, d.pick("45s 45000 23 12", "45 30 45 50"), d.timeouts(t, tx.QueryRow), "without the option")
 			return nil
 		}))
+		require.Equal(t, before, d.timeouts(t, d.QueryRow), "without the option")
 	})
 }
 
@@ -183,6 +184,7 @@ func TestLockWaitTimeoutStays(t *testing.T) {
 func TestIdleTimeoutNeedsTransactInMySQL(t *testing.T) {
 	onMySQL(t, func(t *testing.T, d *database) {
 		require.ErrorContains(t, d.bounded(t, idle).Admit(t.Context(), d.begin(t, sql.LevelDefault), "a", 1), "Transact")
+		must(t, d.admit(t, "a", 1)) // without the option, any transaction will do
 	})
 }
 

@@ -34,18 +34,15 @@ func testPgx(t *testing.T, p *pooler) {
 	ctx := t.Context()
 	for _, mode := range []string{"cache_statement", "cache_describe", "describe_exec", "exec", "simple_protocol"} {
 		pool := p.pgxPool(t, mode)
-		token := fencing.Token(33)
-		for _, fence := range []*sqlfence.Fence{pgxFence(t, pool), pgxFence(t, pool, sqlfence.IdleTimeout(time.Minute))} {
-			admit := func(token fencing.Token) error {
-				return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error { return sqlfence.AdmitPgx(ctx, fence, tx, mode, token) })
-			}
-			token++
-			require.NoError(t, admit(token), mode)
-			require.NoError(t, admit(token), mode)
-			want := &fencing.StaleError{Resource: mode, Presented: token - 1, Admitted: token}
-			require.Equal(t, want, admit(token-1))
-			require.Equal(t, want, fence.Guard(p.pooled).Admit(ctx, mode, token-1))
+		fence := pgxFence(t, pool)
+		admit := func(token fencing.Token) error {
+			return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error { return sqlfence.AdmitPgx(ctx, fence, tx, mode, token) })
 		}
+		require.NoError(t, admit(34), mode)
+		require.NoError(t, admit(34), mode)
+		want := &fencing.StaleError{Resource: mode, Presented: 33, Admitted: 34}
+		require.Equal(t, want, admit(33))
+		require.Equal(t, want, fence.Guard(p.pooled).Admit(ctx, mode, 33))
 	}
 }
 
