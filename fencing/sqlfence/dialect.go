@@ -45,6 +45,7 @@ type statements struct {
 	lockRows      string // MySQL: creates or locks a resource's token row and counter row, without changing existing ones
 	readRows      string // MySQL: reads those rows from the transaction's snapshot
 	setCounter    string // MySQL: updates the counter row
+	mergeHidden   string // PostgreSQL, for a name without a schema: copies tokens from tables later in the search_path
 	setTimeouts   string // PostgreSQL: lowers the timeouts for the transaction
 	hasWaitedLong string // PostgreSQL: the condition for a long wait
 	timedUpsert   string // PostgreSQL: the upsert, which fails after a long wait
@@ -116,6 +117,10 @@ func (d Dialect) statements(table string) statements {
 	}
 	for _, text := range []*string{&s.schema, &s.selectNothing, &s.upsert, &s.read} {
 		*text = fmt.Sprintf(*text, name)
+	}
+	if usesSearchPath := d == PostgreSQL && !strings.Contains(table, "."); usesSearchPath {
+		s.schema = fmt.Sprintf(createUnlessVisiblePostgreSQL, name, s.schema)
+		s.mergeHidden = fmt.Sprintf(mergeHiddenPostgreSQL, name)
 	}
 	return s
 }

@@ -69,31 +69,6 @@ var identifier = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,62}(\.[A-Za-z_][A-
 // missingTable matches the drivers' messages for a missing table, since they share no error type.
 var missingTable = regexp.MustCompile(`42P01|relation .+ does not exist|Table .+ doesn't exist|no such table`)
 
-// Schema returns the CREATE TABLE IF NOT EXISTS statement, for use in
-// migrations.
-func (f *Fence) Schema() string { return f.sql.schema }
-
-// CreateTable creates the table if it does not exist. Many processes may call it concurrently. If the table exists, it
-// succeeds even without the privilege to create tables. Any other failure wraps the driver's error, also when ctx
-// ended.
-func (f *Fence) CreateTable(ctx context.Context, db *sql.DB) error {
-	if ctx == nil || db == nil {
-		return errors.New("sqlfence: create table: nil context or database")
-	}
-	_, err := db.ExecContext(ctx, f.sql.schema)
-	if err == nil {
-		return nil
-	}
-	// In PostgreSQL, two callers can both find the table missing. The later one
-	// fails, although the table exists by then. So test for the table: selectNothing yields ErrNoRows if the table
-	// exists, and another error if it is missing.
-	var unused int64
-	if errors.Is(db.QueryRowContext(ctx, f.sql.selectNothing).Scan(&unused), sql.ErrNoRows) {
-		return nil
-	}
-	return fmt.Errorf("sqlfence: create table %s: %w", f.table, err)
-}
-
 // Admit admits t for the resource as part of tx, and returns nil when tx may
 // write. The package documentation says when to call it and what it guarantees.
 //

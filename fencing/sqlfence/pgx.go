@@ -60,17 +60,12 @@ func CreateTablePgx[Tag any](ctx context.Context, f *Fence, db interface {
 		return err
 	}
 	if ctx == nil || db == nil {
-		return errors.New("sqlfence: create table: nil context or database")
+		return errNilForCreateTable
 	}
-	_, err := db.Exec(ctx, f.sql.schema)
-	if err == nil {
-		return nil
-	}
-	// The table may exist all the same: another caller has won the race, or this one may not create tables.
-	if _, err := db.Exec(ctx, f.sql.selectNothing); err == nil {
-		return nil
-	}
-	return fmt.Errorf("sqlfence: create table %s: %w", f.table, err)
+	return f.createTable(func(query string) error {
+		_, err := db.Exec(ctx, query)
+		return err
+	})
 }
 
 func (f *Fence) checkForPgx() error {
