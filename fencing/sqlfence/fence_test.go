@@ -222,6 +222,8 @@ func (s *script) Rollback() error                              { s.ended = "roll
 func (s *script) LastInsertId() (int64, error)                 { return 0, errors.ErrUnsupported }
 func (s *script) RowsAffected() (int64, error)                 { return s.rows, s.rowsErr }
 
+func (s *script) BeginTx(context.Context, driver.TxOptions) (driver.Tx, error) { return s.Begin() }
+
 func (s *script) ExecContext(context.Context, string, []driver.NamedValue) (driver.Result, error) {
 	return s, s.execErr
 }
