@@ -18,8 +18,11 @@ import (
 // change the options before calling Open. A Dir that you set is not removed. ElectionTimeout is 100 ms, which allows
 // shorter session TTLs than the default.
 //
+// Its fencing tokens grow from one run to the next, but are far below those of any other cluster. So a store that
+// production has written rejects them, and production is not disturbed.
+//
 // Do not use Dev in production: each process would form its own cluster, with its own locks. The replica logs a warning
-// about this if Logger is set. [The tutorial] shows how to run several instances.
+// about this. [The tutorial] shows how to run several instances.
 //
 // [The tutorial]: https://github.com/quorumlock/quorumlock/blob/main/docs/FIRST-HOUR.md
 func Dev() Options {
@@ -31,13 +34,16 @@ func Dev() Options {
 	return Options{
 		ReplicaID: 1, Address: address, Members: map[uint64]string{1: address}, Dir: dir,
 		ElectionTimeout: limits.MinElectionTimeout, // a single replica never waits for a peer
-		overrides: node.Overrides{OpenEngine: func(c replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
-			host, id, err := replica.Open(c, m, ev)
-			if err != nil {
-				return nil, id, errors.Join(err, os.RemoveAll(dir))
-			}
-			return tempDirHost{host, dir}, id, nil
-		}},
+		overrides: node.Overrides{
+			Platform: replica.Platform{TokenLag: limits.DevTokenLag},
+			OpenEngine: func(c replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
+				host, id, err := replica.Open(c, m, ev)
+				if err != nil {
+					return nil, id, errors.Join(err, os.RemoveAll(dir))
+				}
+				return tempDirHost{host, dir}, id, nil
+			},
+		},
 	}
 }
 

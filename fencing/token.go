@@ -13,7 +13,7 @@ import (
 // a protected resource remembers from an earlier cluster, unless that cluster's tokens ran ahead of the clock. That can
 // happen with locks that are granted from memory at a high rate, without a Raft round trip: fast-tier locks and locks
 // cached with quorumlock.Linger. For details, see [the design of tokens]. Tokens have 16 digits. They fit a signed
-// 64-bit column, and a float64 until the year 2255.
+// 64-bit column, and a float64 until the year 2255. The tokens of quorumlock.Dev count from the year 2000, so they are lower.
 //
 // In JSON a Token is nevertheless a string, as a precaution: the type allows numbers above 2^53, which many JSON
 // parsers round.

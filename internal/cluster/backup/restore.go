@@ -39,6 +39,7 @@ type Restoration struct {
 	// ClockOffset returns the correction of a time that was just read from this process's wall clock. It is a function,
 	// because the clock may be set during the grace period. It may take only a leaf lock, and may be nil.
 	ClockOffset func(wall time.Time) time.Duration
+	tokenLag    time.Duration // see proc.Config.TokenLag
 
 	info              locktype.BackupInfo
 	backedUpClusterID [16]byte      // ID of the backed-up cluster; zero if it had none
@@ -182,7 +183,7 @@ func (r *Restoration) tokenUpperBound(now time.Time) fencing.Token {
 	if r.ClockOffset != nil {
 		corrected = now.Add(r.ClockOffset(now))
 	}
-	byClock, since := session.TokenAt(corrected), now.Sub(r.info.At)
+	byClock, since := session.TokenAt(corrected.Add(-r.tokenLag)), now.Sub(r.info.At)
 	if since <= 0 {
 		return max(byClock, r.token+TokenJump)
 	}
@@ -221,6 +222,7 @@ func (r *Restoration) Run(lr *local.Replica, minWait time.Duration) {
 	perGroup := make([]*Restoration, len(lr.Groups))
 	for i, g := range lr.Groups {
 		perGroup[i] = r.filter(func(name string) bool { return lr.GroupOf(name) == g })
+		perGroup[i].tokenLag = lr.TokenLag
 	}
 	for ok := lr.Sleep(grace); ok && !lr.Manager.IsReady(); ok = lr.Sleep(backoff.DefaultMax) {
 		for _, g := range lr.Leading() {

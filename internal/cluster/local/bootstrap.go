@@ -74,7 +74,7 @@ func (b groupBooter) recordIncarnation(s Startup) {
 			b.Boot([]wire.Command{boot, {Op: wire.Restore, Extras: &wire.Extras{Part: part}}})
 		}
 	case s.Probe != nil && b.waitOutOtherCluster(s.Probe, s.Grace) && b.canAdvanceTokens():
-		tokenFloor := session.TokenAt(b.local.Clock.Now())
+		tokenFloor := b.local.tokenAt(b.local.Clock.Now())
 		b.BootWithTokenFloor(tokenFloor) // boots, and raises the token counter to the floor
 	case b.local.Err() == nil: // if the node has stopped, a check above may be incomplete, and a plain Boot is unsafe
 		b.Boot([]wire.Command{boot})
@@ -160,9 +160,12 @@ func (b groupBooter) isBootstrapped() (booted bool) {
 // a float64 cannot represent every microsecond, so stores that keep tokens as floats would confuse them.
 var plausibleClockRange = [2]time.Time{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(2255, 1, 1, 0, 0, 0, 0, time.UTC)}
 
+// tokenAt returns this cluster's token for a time of the wall clock.
+func (r *Replica) tokenAt(now time.Time) fencing.Token { return session.TokenAt(now.Add(-r.TokenLag)) }
+
 // firstToken returns the token above which a new cluster's tokens start.
 func (b groupBooter) firstToken(now time.Time) fencing.Token {
-	token := min(session.TokenAt(now), limits.MaxRestoredToken)
+	token := min(b.local.tokenAt(now), limits.MaxRestoredToken)
 	if now.Before(plausibleClockRange[0]) || now.After(plausibleClockRange[1]) {
 		b.local.Log.Warn("the wall clock is wrong, and this new cluster derives its first token from that clock: stores reject its tokens "+
 			"if they have accepted larger ones. Set the clock and bootstrap the cluster again", "clock", now, "token", token)

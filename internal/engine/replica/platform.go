@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"time"
 
 	"github.com/lni/vfs"
 
@@ -29,6 +30,8 @@ type Platform struct {
 	Disk        vfs.FS              // holds the log
 	SegmentSize int64               // size of a log segment in bytes
 	WrapFiles   func(vfs.FS) vfs.FS // wraps the file system of dragonboat's snapshots
+
+	TokenLag time.Duration // see proc.Config.TokenLag
 
 	BeforePeerWrite func() // see peer.Store.BeforeWrite
 

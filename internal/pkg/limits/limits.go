@@ -18,6 +18,10 @@ const (
 	// MaxRestoredToken is the highest fencing token that a restore accepts. It leaves half of the int64 range free,
 	// because databases keep tokens in signed columns.
 	MaxRestoredToken = math.MaxInt64 / 2
+
+	// DevTokenLag makes the tokens of a cluster for development count from the year 2000 instead of 1970. So they stay below
+	// those of production, and cannot lock it out of a store.
+	DevTokenLag = 946_684_800 * time.Second
 )
 
 const (

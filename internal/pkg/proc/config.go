@@ -19,6 +19,9 @@ type Config struct {
 	ElectionTimeout time.Duration
 	MaxLevel        byte // the highest feature level (version of the log format) that this process supports
 
+	// TokenLag is subtracted from the wall clock before it is converted to a fencing token. It is zero in production.
+	TokenLag time.Duration
+
 	Discovery     DiscoveryTimes
 	NameOfReplica func(id uint64) string // names the instance that hosts a replica, if that is known; nil without Discover
 
