@@ -165,6 +165,28 @@ func (a *Admin) ForceClose(ctx context.Context, id sessions.ID, audit Audit) err
 	return operator.ForceClose(ctx, id, audit)
 }
 
+// RaiseTokens makes later fencing tokens higher than those that any cluster with a correct clock has granted so far.
+// Replicas only.
+//
+// Call it if a store rejects this cluster's tokens because another cluster has written to it. Stop the other cluster
+// first. Never call it automatically after a rejection: a cluster that has been replaced would overwrite its successor.
+//
+// Holds keep their tokens, so a holder must acquire its lock again. All locks of the fast tier are lost, as when the
+// replica that grants them crashes. Other locks are not affected.
+//
+// The error matches ErrInvalid, ErrClosed, or ErrFormat if a replica's release is too old. If ctx ends first, the error
+// matches ctx's error, and only some tokens may have been raised (see [ErrNoQuorum]).
+func (a *Admin) RaiseTokens(ctx context.Context, audit Audit) error {
+	if err := cmp.Or(check.Context(ctx), check.Audit(audit)); err != nil {
+		return err
+	}
+	operator, err := a.node.impl().Operator()
+	if err != nil {
+		return err
+	}
+	return operator.RaiseTokens(ctx, audit)
+}
+
 // RequestYield asks the holders of the named lock to release it. They receive the request on [Hold.YieldRequests], and
 // may ignore it. RequestYield returns [ErrNotHeld] if the lock has no holder. Its other errors are those of
 // [Admin.ForceRelease].

@@ -34,6 +34,7 @@ const (
 	Transfer     Kind = "transfer"      // Admin.TransferLeadership of Groups to Replica
 	Backup       Kind = "backup"        // Admin.Backup, streamed in the response; no page has a button for it
 	ForgetJob    Kind = "forget-job"    // Admin.ForgetJob of Name: deletes the record of a scheduled job's runs
+	RaiseTokens  Kind = "raise-tokens"  // Admin.RaiseTokens; no page has a button for it
 	TakeLock     Kind = "take-lock"     // acquires the lock Name for an HTTP client; enabled by Options.MaxHolds
 
 	// These need Options.ChangeMembers, and are available as JSON only. If a change takes longer than a few seconds,
@@ -45,7 +46,7 @@ const (
 
 // actionKinds maps URL paths to actions. TakeLock is absent, because serveHold serves it.
 var actionKinds = map[string]Kind{string(ForceRelease): ForceRelease, string(ForceClose): ForceClose, string(RequestYield): RequestYield,
-	string(Transfer): Transfer, string(Backup): Backup, string(ForgetJob): ForgetJob,
+	string(Transfer): Transfer, string(Backup): Backup, string(ForgetJob): ForgetJob, string(RaiseTokens): RaiseTokens,
 	string(AddReplica): AddReplica, string(RemoveReplica): RemoveReplica, string(ReplaceReplica): ReplaceReplica}
 
 func (k Kind) changesMembers() bool {
@@ -145,6 +146,8 @@ func (h *handler) perform(ctx context.Context, a Action) error {
 		return h.node.Admin().TransferLeadership(ctx, a.Replica, a.Groups...)
 	case ForgetJob:
 		return h.node.Admin().ForgetJob(ctx, a.Name)
+	case RaiseTokens:
+		return h.node.Admin().RaiseTokens(ctx, a.Audit)
 	case AddReplica:
 		return h.node.Admin().AddReplica(ctx, a.Replica, a.Address)
 	case RemoveReplica:
@@ -190,7 +193,7 @@ func (h *handler) parseAction(w http.ResponseWriter, r *http.Request, kind Kind)
 		if err == nil && kind == Transfer && fields["group"] != "" {
 			a.Groups, err = h.parseGroup(fields["group"])
 		}
-	case Backup:
+	case Backup, RaiseTokens:
 	default:
 		if a.Name = fields["name"]; a.Name == "" {
 			err = badRequest("name is required.")

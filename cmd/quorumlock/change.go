@@ -38,6 +38,7 @@ var (
 	forceReleaseAction = adminAction{"force-release", "force-release", []string{"name", "token"}, "the hold was force-released"}
 	yieldAction        = adminAction{"yield", "request-yield", []string{"name"}, ""}
 	closeSessionAction = adminAction{"close-session", "force-close", []string{"session"}, "the session was closed and its locks were released"}
+	raiseTokensAction  = adminAction{"raise-tokens", "raise-tokens", nil, "locks that are granted from now on have higher tokens"}
 )
 
 func (t *tool) forceRelease() func(context.Context, []string) error {
@@ -53,6 +54,13 @@ func (t *tool) forceRelease() func(context.Context, []string) error {
 func (t *tool) closeSession() func(context.Context, []string) error {
 	runAction := t.addAdminFlags()
 	return func(ctx context.Context, args []string) error { return runAction(ctx, closeSessionAction, args) }
+}
+
+func (t *tool) raiseTokens() func(context.Context, []string) error {
+	runAction := t.addAdminFlags()
+	return func(ctx context.Context, args []string) error {
+		return firstError(rejectArgs(args), func() error { return runAction(ctx, raiseTokensAction, nil) })
+	}
 }
 
 // addAdminFlags registers the flags shared by the commands that modify the cluster, and returns a function that

@@ -74,6 +74,8 @@ var commands = []command{
 	{"sessions", "[OWNER]", "the live sessions; with OWNER, those whose owner contains it", "sessions payments", (*tool).sessions},
 	{"close-session", "ID", "end a session without its owner's consent, and all that it holds",
 		`close-session -reason "process hangs" 3.1.2`, (*tool).closeSession},
+	{"raise-tokens", "", "raise the fencing tokens above those of another cluster; all fast locks are lost",
+		`raise-tokens -reason "staging wrote to our database"`, (*tool).raiseTokens},
 	{"clients", "[OWNER]", "the processes without a replica, and the replica that each is connected to", "clients worker", (*tool).clients},
 	{"elections", "[PREFIX]", "where each singleton runs, and how the keys of each spread are placed", "elections leader/", (*tool).elections},
 	{"jobs", "[PREFIX]|[forget NAME]", "the scheduled jobs and the last claimed run of each; or delete a job's record", `jobs forget -reason "clock was ahead" nightly`, (*tool).jobs},

@@ -29,7 +29,7 @@ var update = flag.Bool("update", false, "write docs/schema.json anew, which may 
 var printed = map[string]any{
 	"status": []replicaStatus{}, "members": []api.Member{}, "locks": []api.Lock{}, "lock": api.Lock{}, "sessions": []api.Session{},
 	"clients": []api.Client{}, "elections": []api.Lock{}, "jobs": []api.Job{}, "busiest": []api.Busiest{}, "watch": api.Change{},
-	"force-release": api.Done{}, "yield": api.Done{}, "close-session": api.Done{},
+	"force-release": api.Done{}, "yield": api.Done{}, "close-session": api.Done{}, "raise-tokens": api.Done{},
 	"inspect": quorumlock.DirectoryInfo{}, "backup": quorumlock.BackupInfo{}, "restore": quorumlock.BackupInfo{}, "version": build{},
 }
 

@@ -46,6 +46,7 @@ const (
 	methodRelease  = "release"
 	methodClose    = "close"
 	methodBackup   = "backup"
+	methodRaise    = "raise_tokens"
 
 	methodEndDelays     = "end_delays"
 	methodExpireClients = "expire_clients"
@@ -75,6 +76,10 @@ func (o forwardingOperator) ForceRelease(ctx context.Context, name string, token
 
 func (o forwardingOperator) ForceClose(ctx context.Context, id sessions.ID, audit locktype.Audit) error {
 	return o.forward(ctx, forwardedCall{Method: methodClose, Session: [3]uint64{id.Replica, id.Epoch, id.Seq}, By: audit.By, Reason: audit.Reason}, io.Discard)
+}
+
+func (o forwardingOperator) RaiseTokens(ctx context.Context, audit locktype.Audit) error {
+	return o.forward(ctx, forwardedCall{Method: methodRaise, By: audit.By, Reason: audit.Reason}, io.Discard)
 }
 
 func (o forwardingOperator) Backup(ctx context.Context, w io.Writer) error {
@@ -112,6 +117,11 @@ func (h *hostedReplica) Call(ctx context.Context, call json.RawMessage, out io.W
 			return err
 		}
 		return o.ForceClose(ctx, sessions.ID{Replica: c.Session[0], Epoch: c.Session[1], Seq: c.Session[2]}, audit)
+	case methodRaise:
+		if err := check.Audit(audit); err != nil {
+			return err
+		}
+		return o.RaiseTokens(ctx, audit)
 	case methodEndDelays:
 		return backup.EndDelays(ctx, h.local, c.Holds)
 	case methodExpireClients:

@@ -1,0 +1,157 @@
+package scenarios
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+)
+
+var byOperator = quorumlock.Audit{By: "operator", Reason: "test"}
+
+// foreignToken returns the highest token that another cluster can have granted by now.
+func foreignToken() fencing.Token { return session.TokenAt(time.Now().Add(session.MaxTokenAhead)) }
+
+func TestRaisedTokensPassThoseOfAnotherCluster(t *testing.T) {
+	simtest.RunWithClientsOf(t, 3, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		holder, operator := client(), l.Nodes[2]
+		var names []string
+		for group := range 3 {
+			names = append(names, simtest.NameIn(operator, group, "strict/"))
+		}
+		for slot := range shard.Slots {
+			names = append(names, simtest.NameInSlot(slot, 0))
+			simtest.Acquired(t, holder, simtest.NameInSlot(slot, 1)) // keeps the slot with its owner
+		}
+		kept := simtest.Acquired(t, holder, "kept")
+		simtest.Elapse(5 * time.Second)
+		foreign := foreignToken()
+		for _, name := range names {
+			require.Less(t, cycle(t, holder, name), foreign, name)
+		}
+
+		require.ErrorIs(t, holder.Admin().RaiseTokens(simtest.Soon(t), byOperator), quorumlock.ErrNotReplica)
+		require.ErrorIs(t, operator.Admin().RaiseTokens(simtest.Soon(t), quorumlock.Audit{}), quorumlock.ErrInvalid)
+		foreign = foreignToken()
+		require.NoError(t, operator.Admin().RaiseTokens(simtest.Soon(t), byOperator))
+		require.LessOrEqual(t, leadOf(operator), session.MaxTokenAhead)
+		simtest.Elapse(time.Second) // the former owners of the slots learn of their loss
+		for _, name := range names {
+			require.Greater(t, cycle(t, holder, name), foreign, name)
+		}
+		require.NoError(t, kept.Validate(simtest.Soon(t)))
+	})
+}
+
+func TestRaiseLevelsGroupsThatAreAheadOfTheClock(t *testing.T) {
+	simtest.RunInGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+		simtest.AwaitFeatureLevel(t, nodes, wire.Version)
+		n := nodes[1]
+		advanceCounter(t, n, session.TokenAt(time.Now().Add(time.Hour)))
+		highest := cycle(t, n, simtest.NameIn(n, 0, "a"))
+		require.NoError(t, nodes[2].Admin().RaiseTokens(simtest.Soon(t), byOperator))
+		require.Greater(t, cycle(t, n, simtest.NameIn(n, 1, "a")), highest)
+	})
+}
+
+func TestRaiseWaitsForTheUpgradeOfOldReplicas(t *testing.T) {
+	simtest.RunAtFirstLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(uint64, byte) *quorumlock.Node) {
+		require.ErrorIs(t, nodes[1].Admin().RaiseTokens(simtest.Soon(t), byOperator), quorumlock.ErrFormat)
+		simtest.GoesOn(t, nodes)
+	})
+}
+
+func TestRaisesUnderLoadKeepOneHolderAndGrowingTokens(t *testing.T) {
+	simtest.RunInGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+		ctx, stop := context.WithCancel(t.Context())
+		var workers sync.WaitGroup
+		defer workers.Wait()
+		defer stop()
+		var names [2]struct {
+			sync.Mutex
+			last *quorumlock.Hold
+		}
+		for i, name := range []string{"strict", "fast/name"} {
+			for _, n := range nodes {
+				workers.Go(func() {
+					for ; ctx.Err() == nil; simtest.Elapse(10 * time.Millisecond) {
+						hold, err := n.Acquire(ctx, name)
+						if err != nil {
+							continue // the slot's table was lost
+						}
+						names[i].Lock()
+						if last := names[i].last; last != nil && hold.Err() == nil {
+							assert.Error(t, last.Err(), "%s has two holders", name)
+							assert.Greater(t, hold.Token(), last.Token(), name)
+						}
+						names[i].last = hold
+						names[i].Unlock()
+						simtest.Elapse(200 * time.Millisecond)
+						_ = hold.Release(t.Context()) // a fast lock may be lost
+					}
+				})
+			}
+		}
+		for _, n := range nodes {
+			simtest.Elapse(time.Second)
+			foreign := foreignToken()
+			require.NoError(t, n.Admin().RaiseTokens(simtest.Soon(t), byOperator))
+			for i := range names {
+				testenv.Eventually(t, "a holder has a raised token", func() bool {
+					names[i].Lock()
+					defer names[i].Unlock()
+					return names[i].last != nil && names[i].last.Token() > foreign
+				})
+			}
+		}
+	})
+}
+
+// No instance stops, and the operator reaches one that hosts no replica.
+func TestSingletonWritesAgainAfterARaise(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(6)).Up()
+		in := d.Except(d.Voters()...)[0]
+		var store fencing.MemGuard
+		require.NoError(t, store.Admit(t.Context(), "export", foreignToken()))
+
+		ctx, stop := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		defer running.Wait()
+		defer stop()
+		var rejections, writes atomic.Int64
+		running.Go(func() {
+			_ = election.Run(ctx, in.Node, "export", func(ctx context.Context, term *election.Term) error {
+				if err := store.Admit(ctx, "export", term.Token()); err != nil {
+					rejections.Add(1)
+					return err
+				}
+				writes.Add(1)
+				<-ctx.Done()
+				return nil
+			}, election.Retry(time.Second))
+		})
+		simtest.Elapse(5 * time.Second)
+		require.Greater(t, rejections.Load(), int64(1))
+		require.Zero(t, writes.Load(), "a rejection must not raise the tokens")
+
+		require.NoError(t, in.Admin().RaiseTokens(simtest.Soon(t), byOperator))
+		simtest.Elapse(time.Minute)
+		require.EqualValues(t, 1, writes.Load())
+	})
+}
