@@ -36,8 +36,9 @@ func (e *StaleError) Error() string {
 	}
 	text := fmt.Sprintf("%v %d for %s: %d was admitted", ErrStale, e.Presented, quoteTruncated(e.Resource), e.Admitted)
 	if e.Admitted > e.Presented && e.Admitted-e.Presented > implausibleGap {
-		text += ". The gap is so large that one of the two tokens may come from another cluster. A new cluster takes its first token from the clock: " +
-			"was this cluster recreated while a clock was behind, or with an older release? Or does another system write this resource?"
+		text += ". The gap is so large that one of the two tokens may come from another cluster. " +
+			"Does another system write this resource? Does this process use Dev or locktest, whose tokens are lower than those of production? " +
+			"See docs/FENCING.md, \"Tokens from another cluster\""
 	}
 	return text
 }

@@ -49,7 +49,7 @@ func (d *database) rows(t *testing.T) (n int) {
 
 func TestDocumentedCleanupDeletesOnlyUnchangedRows(t *testing.T) {
 	on(t, func(t *testing.T, d *database) {
-		steps := d.documented(t, "FENCING.md", 2)
+		steps := d.documented(t, "FENCING.md", 3)
 		must(t, d.admit(t, "unchanged", 50))
 		must(t, d.admit(t, "raised", 10))
 		must(t, d.runScript(t, steps[0]))
@@ -69,7 +69,7 @@ func TestDocumentedCleanupDeletesOnlyUnchangedRows(t *testing.T) {
 
 func TestDocumentedCleanupKeepsARowThatChangesMeanwhile(t *testing.T) {
 	test := func(t *testing.T, d *database, awaitWaiter func(*testing.T)) {
-		steps := d.documented(t, "FENCING.md", 2)
+		steps := d.documented(t, "FENCING.md", 3)
 		must(t, d.admit(t, "a", 10))
 		must(t, d.runScript(t, steps[0]))
 		writer := d.begin(t, sql.LevelDefault)
@@ -97,12 +97,18 @@ func TestDocumentedCleanupKeepsARowThatChangesMeanwhile(t *testing.T) {
 	})
 }
 
-func TestRunbookLetsLowerTokensWriteAgain(t *testing.T) {
+func TestDocumentedRecoveryLowersOnlyForeignTokens(t *testing.T) {
+	const raised, foreign = 1796000000000042, 4000000000000000
 	on(t, func(t *testing.T, d *database) {
-		must(t, d.admit(t, "a", 1<<60))
-		refused(t, d.admit(t, "a", 34), "a", 34, 1<<60)
-		must(t, d.runScript(t, d.documented(t, "OPERATIONS.md", 1)[0]))
-		must(t, d.admit(t, "a", 34))
-		refused(t, d.admit(t, "a", 33), "a", 33, 34)
+		must(t, d.admit(t, "a", foreign))
+		must(t, d.admit(t, "a", foreign)) // sets the change marker of MySQL
+		must(t, d.admit(t, "highest", sqlfence.MaxToken))
+		must(t, d.admit(t, "own", raised+5))
+		must(t, d.runScript(t, d.documented(t, "FENCING.md", 3)[2]))
+		for _, resource := range []string{"a", "highest"} {
+			refused(t, d.admit(t, resource, raised-1), resource, raised-1, raised)
+			must(t, d.admit(t, resource, raised))
+		}
+		refused(t, d.admit(t, "own", raised+4), "own", raised+4, raised+5)
 	})
 }
