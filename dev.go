@@ -35,7 +35,7 @@ func Dev() Options {
 		ReplicaID: 1, Address: address, Members: map[uint64]string{1: address}, Dir: dir,
 		ElectionTimeout: limits.MinElectionTimeout, // a single replica never waits for a peer
 		overrides: node.Overrides{
-			Platform: replica.Platform{TokenLag: limits.DevTokenLag},
+			TokenLag: limits.DevTokenLag,
 			OpenEngine: func(c replica.Config, m []raft.StateMachine, ev raft.Events) (raft.Host, raft.Identity, error) {
 				host, id, err := replica.Open(c, m, ev)
 				if err != nil {

@@ -43,6 +43,7 @@ func (c *Cluster) Client(ctx context.Context, o quorumlock.Options) (*Client, er
 	// Inject simulated hardware into the options, through a hook for tests. A client has only a lease clock, given as a
 	// function that maps real time to simulated time.
 	probe.Install(&o, &lab.Hardware{Clock: client.clock.Now})
+	lowerTokens(&o)
 	if o.SessionTTL == 0 {
 		o.SessionTTL = DefaultSessionTTL
 	}

@@ -61,7 +61,9 @@ func (h *host) start() error {
 		return err
 	}
 	h.disk.PowerOn()
-	n, err := h.machine.open(quorumlock.Options{ReplicaID: h.id, Dir: h.dir, ElectionTimeout: DefaultElectionTimeout, SessionTTL: DefaultSessionTTL})
+	o := quorumlock.Options{ReplicaID: h.id, Dir: h.dir, ElectionTimeout: DefaultElectionTimeout, SessionTTL: DefaultSessionTTL}
+	lowerTokens(&o)
+	n, err := h.machine.open(o)
 	if err != nil {
 		return err
 	}

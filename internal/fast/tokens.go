@@ -164,7 +164,7 @@ func (o *ownedSlot) refill(fsm *machine.Machine) {
 	defer cancel()
 	var needed fencing.Token
 	fsm.View(func(state lockfsm.View) { needed = o.tokens.requiredCeiling(state) })
-	block := blockSize(needed, session.TokenAt(o.tier.replica.Clock.Now()))
+	block := blockSize(needed, session.TokenAt(o.tier.replica.Clock.Now().Add(-o.tier.replica.TokenLag)))
 	if o.reserve(ctx, needed+block) == nil {
 		fsm.Update(func() { o.tokens.ceiling, o.tokens.lowWater = max(o.tokens.ceiling, needed+block), block/2 })
 	}

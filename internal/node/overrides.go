@@ -20,6 +20,7 @@ type Overrides struct {
 	MaxLevel        byte          // the highest feature level (log format version) that the node supports
 	SnapshotEntries uint64        // the number of log entries between two snapshots
 	Grace           time.Duration // how long a new cluster grants no locks, in case it replaces one whose leases still run
+	TokenLag        time.Duration // see proc.Config.TokenLag
 	StoredID        uint64        // replaces the automatically assigned replica ID that the data directory stores
 
 	Discovery proc.DiscoveryTimes

@@ -40,6 +40,7 @@ func TokensIn(d time.Duration) fencing.Token { return fencing.Token(d / time.Mic
 // A tokenPacer slows a process down while the tokens that it is granted are ahead of its wall clock.
 type tokenPacer struct {
 	clk            clock.Clock
+	lag            time.Duration // see proc.Config.TokenLag
 	checkedThrough atomic.Uint64 // tokens up to this one need no clock check
 	aheadBlockEnd  atomic.Uint64 // last token of the most recent block that admitTokenBlock rejected
 }
@@ -50,7 +51,7 @@ func (p *tokenPacer) delayFor(token fencing.Token) time.Duration {
 	if uint64(token) <= p.checkedThrough.Load() {
 		return 0
 	}
-	now := TokenAt(p.clk.Now())
+	now := TokenAt(p.clk.Now().Add(-p.lag))
 	// The clock is read again after at most one block of tokens, so that a brief forward jump of the clock cannot
 	// exempt many tokens from the check.
 	switch limit := now + TokensIn(TokenSlack); {

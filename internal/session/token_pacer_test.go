@@ -21,6 +21,7 @@ func TestTokenPacer(t *testing.T) {
 		MaxPlausibleTokenAhead: MaxPlausibleTokenAhead - TokenSlack, MaxPlausibleTokenAhead + time.Microsecond: 0,
 	} {
 		require.Equal(t, want, (&tokenPacer{clk: mock}).delayFor(at(ahead)), "%v ahead", ahead)
+		require.Equal(t, want, (&tokenPacer{clk: mock, lag: time.Hour}).delayFor(at(ahead-time.Hour)), "%v ahead, with a lag", ahead)
 	}
 
 	p := &tokenPacer{clk: mock}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net"
 	"net/netip"
-	"time"
 
 	"github.com/lni/vfs"
 
@@ -30,8 +29,6 @@ type Platform struct {
 	Disk        vfs.FS              // holds the log
 	SegmentSize int64               // size of a log segment in bytes
 	WrapFiles   func(vfs.FS) vfs.FS // wraps the file system of dragonboat's snapshots
-
-	TokenLag time.Duration // see proc.Config.TokenLag
 
 	BeforePeerWrite func() // see peer.Store.BeforeWrite
 
