@@ -450,6 +450,7 @@ func TestBadArguments(t *testing.T) {
 			{"run a -wait -1s -- true", exitNotStarted, "-wait"},
 			{"run -lease 1ms a true", exitNotStarted, "-lease"},
 			{"run -grace 1h a true", exitNotStarted, "-grace"},
+			{"run -url http://127.0.0.1:1 fast/a true", exitNotStarted, `NAME must not begin with "fast/"`},
 			{"run -wait -1s a true", exitNotStarted, "-wait"},
 			{"run -try -wait 1s a true", exitNotStarted, "-wait"},
 			{"run -limit 0 a true", exitNotStarted, "-limit is 0: must be 1 to"},

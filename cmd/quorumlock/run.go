@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
@@ -84,6 +85,9 @@ func (r *runner) parseArgs(args []string) (command []string, err error) {
 	}
 	if r.req.Name == "" || len(args) == 0 {
 		return nil, fmt.Errorf("%w: expected NAME -- COMMAND", errUsage)
+	}
+	if strings.HasPrefix(r.req.Name, quorumlock.FastPrefix) {
+		return nil, fmt.Errorf("%w: NAME must not begin with %q: a fast lock can become free while the command still runs", errUsage, quorumlock.FastPrefix)
 	}
 	if err := r.setLease(r.lease.length); err != nil {
 		return nil, fmt.Errorf("%w: %w", errUsage, err)
