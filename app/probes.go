@@ -12,9 +12,14 @@ import (
 	internalnode "github.com/quorumlock/quorumlock/internal/node"
 )
 
-// Live returns the handler for a liveness probe. It responds with 503 when a restart would help: once the node has
-// failed permanently, or if a check such as that of election.Watchdog returns an error. A restart does not restore a
-// lost quorum, so the probe still succeeds without one.
+// Live returns the handler for a liveness probe. It responds with 503 when a restart would help:
+//
+//   - The node has failed permanently.
+//   - The function of Node.Do, or of Run, Spread or Cron in package election, still runs 10 s after its lock was lost. It
+//     may then be working beside the next holder. election.Grace can allow more time.
+//   - One of the checks, such as that of election.Watchdog, returns an error.
+//
+// A restart does not restore a lost quorum, so the probe still succeeds without one.
 func Live(node *quorumlock.Node, checks ...func() error) http.Handler {
 	return probe(func(context.Context) (string, error) {
 		for _, check := range checks {
@@ -22,7 +27,7 @@ func Live(node *quorumlock.Node, checks ...func() error) http.Handler {
 				return "", err
 			}
 		}
-		return "ok", node.Status().Err
+		return "ok", cmp.Or(node.Status().Err, (*internalnode.Node)(node).CheckFunctions())
 	})
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
-// nextDelay returns the jittered delay after a campaign or term that has lasted for elapsed.
+// nextDelay returns the jittered delay after a campaign or term that has lasted for elapsed. It never exceeds b.Max.
 func nextDelay(b *backoff.Exponential, failed bool, elapsed time.Duration) time.Duration {
 	if !failed || elapsed > b.Max {
 		b.Reset()
@@ -17,7 +17,8 @@ func nextDelay(b *backoff.Exponential, failed bool, elapsed time.Duration) time.
 	if failed {
 		d = b.Next()
 	}
-	return d/2 + rand.N(d) // 0.5 to 1.5 times d
+	shortest, longest := d/2, d+min(d/2, b.Max-d)
+	return shortest + rand.N(longest-shortest)
 }
 
 func sleep(ctx context.Context, d time.Duration) error {

@@ -4,10 +4,9 @@
 //
 //	err := election.Run(ctx, node, "exporter", func(ctx context.Context, term *election.Term) error {
 //		return export(ctx, term.Token()) // until ctx ends
-//	}, election.Retry(30*time.Second))
+//	})
 //
-// Without Retry, Run returns the function's error. A service that exits on that error loses one leader's process after
-// the other, and soon its quorum.
+// If the function returns an error or panics, Run logs that and tries again after a backoff.
 //
 // Every replica calls Run. One replica becomes the leader and runs its function. The others wait in arrival order, and
 // the first of them takes over when the leader resigns, stops or dies. With PreferNewest, a leader that stops hands over
@@ -34,10 +33,10 @@
 //
 // Canceling the context does not stop the function. Run releases the lock only after the function has returned, so
 // while the session is alive, no other replica leads alongside a function that is slow to return. If the session is
-// lost through a partition, a pause or the node's Shutdown, the lock goes to the next candidate even if the function is
-// still running. So cancel ctx and wait for Run to return before shutting down the node. A suspended process cannot
-// check its context at all. quorumlock's ForceRelease and ForceClose end a term without the leader's consent, and the
-// leader may learn of it only after the next grant.
+// lost through a partition or a pause, the lock goes to the next candidate even if the function is still running. If
+// it still runs 10 s later, app.Live fails, so that Kubernetes restarts the process. A suspended process cannot check its
+// context at all. quorumlock's ForceRelease and ForceClose end a term without the leader's consent, and the leader may
+// learn of it only after the next grant.
 //
 // In all these cases the fencing token protects a store: send it with every write, and have the store reject any token
 // older than the newest it has seen. See package fencing.

@@ -3,6 +3,7 @@ package election
 import (
 	"context"
 	"fmt"
+	"sync"
 	"time"
 )
 
@@ -10,64 +11,84 @@ import (
 type healthCheck struct {
 	check    func(context.Context) error
 	interval time.Duration
+	earlier  *healthCheck // of the previous Health option, or nil
 }
 
-// once calls the health check once. A late result counts as a failure, even if it is nil.
-func (h healthCheck) once(ctx context.Context) error {
+// all returns this check and the earlier ones, in the order of their options.
+func (h *healthCheck) all() []*healthCheck {
+	if h == nil || h.check == nil {
+		return nil
+	}
+	return append(h.earlier.all(), h)
+}
+
+func (h *healthCheck) shortestInterval() time.Duration {
+	shortest := h.interval
+	for _, c := range h.all() {
+		shortest = min(shortest, c.interval)
+	}
+	return shortest
+}
+
+// once calls this one check once. A panic counts as a failure. So does a late result, even if it is nil.
+func (h *healthCheck) once(ctx context.Context) error {
 	checkCtx, cancel := context.WithTimeout(ctx, h.interval)
 	defer cancel()
-	if err := h.check(checkCtx); err != nil || checkCtx.Err() == nil {
+	if err := recovering(func() error { return h.check(checkCtx) }); err != nil || checkCtx.Err() == nil {
 		return err
 	}
 	return h.errTimeout()
 }
 
-func (h healthCheck) errTimeout() error { return fmt.Errorf("no answer within %v", h.interval) }
+func (h *healthCheck) errTimeout() error { return fmt.Errorf("no answer within %v", h.interval) }
 
-// await waits until the health check succeeds. It returns an error when ctx ends. It calls report for the first failure,
-// and the result of report before it returns.
-func (h healthCheck) await(ctx context.Context, report func(error) (recovered func())) error {
-	if h.check == nil {
-		return nil
+// await waits until all checks have succeeded in a row. It returns an error when ctx ends. It calls report when it finds
+// a failing check, and the result of report when it no longer waits for that check.
+func (h *healthCheck) await(ctx context.Context, report func(error) (recovered func())) error {
+	checks := h.all()
+	for next, passed := 0, 0; passed < len(checks); next++ {
+		hasFailed, err := checks[next%len(checks)].awaitOne(ctx, report)
+		if err != nil {
+			return err
+		}
+		if hasFailed {
+			passed = 0 // the results of the others are old by now
+		}
+		passed++
 	}
-	for reported := false; ; reported = true {
+	return nil
+}
+
+// awaitOne is await for this one check.
+func (h *healthCheck) awaitOne(ctx context.Context, report func(error) (recovered func())) (hasFailed bool, err error) {
+	for ; ; hasFailed = true {
 		err := h.once(ctx)
-		if ctx.Err() != nil {
-			return ctx.Err()
+		if err == nil || ctx.Err() != nil {
+			return hasFailed, ctx.Err()
 		}
-		if err == nil {
-			return nil
-		}
-		if !reported {
+		if !hasFailed {
 			defer report(err)()
 		}
-		if sleep(ctx, h.interval) != nil {
-			return ctx.Err()
+		if err := sleep(ctx, h.interval); err != nil {
+			return true, err
 		}
 	}
 }
 
-// watch runs the health check periodically, and cancels ctx when the check fails or times out. The returned function
-// cancels ctx and waits for the checks to stop.
-func (h healthCheck) watch(ctx context.Context, cancel context.CancelCauseFunc) (stop func()) {
-	if h.check == nil {
-		return func() { cancel(nil) }
-	}
+// watch runs each check periodically until ctx ends, in goroutines of the given group. It cancels ctx when a check fails
+// or times out.
+func (h *healthCheck) watch(ctx context.Context, cancel context.CancelCauseFunc, group *sync.WaitGroup) {
 	fail := func(err error) { cancel(fmt.Errorf("%w: %w", ErrUnhealthy, err)) } // the first cause wins
-	stopped := make(chan struct{})
-	go func() {
-		defer close(stopped)
-		for sleep(ctx, h.interval) == nil {
-			timeout := time.AfterFunc(h.interval, func() { fail(h.errTimeout()) }) // the check may never return
-			err := h.once(ctx)
-			timeout.Stop()
-			if err != nil {
-				fail(err)
+	for _, c := range h.all() {
+		group.Go(func() {
+			for sleep(ctx, c.interval) == nil {
+				timeout := time.AfterFunc(c.interval, func() { fail(c.errTimeout()) }) // the check may never return
+				err := c.once(ctx)
+				timeout.Stop()
+				if err != nil {
+					fail(err)
+				}
 			}
-		}
-	}()
-	return func() {
-		cancel(nil)
-		<-stopped
+		})
 	}
 }

@@ -28,7 +28,7 @@ func TestErrorOfASingletonIsLoggedWithoutTheOption(t *testing.T) {
 				slog.SetDefault(log)
 			}
 			n := locktest.New(t, config).Node(1)
-			err := election.Run(testenv.Within(t, 5*time.Second), n, "exporter", func(context.Context, *election.Term) error { return errDown }, election.Retry(time.Second))
+			err := election.Run(testenv.Within(t, 5*time.Second), n, "exporter", func(context.Context, *election.Term) error { return errDown })
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 			require.Regexp(t, "ERROR.*election=exporter.*the database is down", output.logged())
 			require.Equal(t, nodeHasLogger, strings.Contains(output.logged(), "term began"))

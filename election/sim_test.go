@@ -278,6 +278,11 @@ func (s *stage) perform(ctx context.Context, x *simtest.Sim, id uint64, rng *ran
 		}
 		return ctx.Err()
 	}
+	opts := []election.Option{election.Value("old")}
+	retries := rng.IntN(2) == 0
+	if !retries {
+		opts = append(opts, election.NoRetry())
+	}
 	for ctx.Err() == nil {
 		err := func() (err error) {
 			defer func() {
@@ -286,11 +291,11 @@ func (s *stage) perform(ctx context.Context, x *simtest.Sim, id uint64, rng *ran
 					err = failure
 				}
 			}()
-			return election.Run(ctx, x.Node(id), "lead", lead, election.Value("old"))
+			return election.Run(ctx, x.Node(id), "lead", lead, opts...)
 		}()
 		require.False(s.t, running, "Run has returned")
 		switch {
-		case errors.Is(err, failure), ctx.Err() != nil && errors.Is(err, ctx.Err()):
+		case errors.Is(err, failure) && !retries, ctx.Err() != nil && errors.Is(err, ctx.Err()):
 		case errors.Is(err, quorumlock.ErrClosed):
 			time.Sleep(10 * time.Millisecond) // its replica is restarted
 		default:
@@ -407,8 +412,8 @@ func TestElectionFunctionsWord(t *testing.T) {
 		p := s.run(x, 1, func(context.Context, *election.Term) error { return fmt.Errorf("all done: %w", election.ErrStop) })
 		require.NoError(t, <-p.done)
 		require.Zero(t, leader(t, x, 2))
-		// An error ends Run.
-		p = s.run(x, 1, func(context.Context, *election.Term) error { return oops })
+		// With NoRetry, an error ends Run.
+		p = s.run(x, 1, func(context.Context, *election.Term) error { return oops }, election.NoRetry())
 		require.Equal(t, oops, <-p.done)
 		require.Zero(t, leader(t, x, 2))
 		// nil: again, after the others.
@@ -424,7 +429,7 @@ func TestElectionFunctionsWord(t *testing.T) {
 		require.Equal(t, 5, runs)
 		require.Greater(t, time.Since(begun), 100*time.Millisecond, "it pauses")
 		require.Less(t, time.Since(begun), 500*time.Millisecond)
-		// An error with Retry: again, after pauses that grow.
+		// Otherwise: again, after pauses that grow.
 		runs = 0
 		begun = time.Now()
 		p = s.run(x, 1, func(context.Context, *election.Term) error {
@@ -443,7 +448,7 @@ func TestElectionFunctionsWord(t *testing.T) {
 				return election.ErrStop
 			}
 			return fmt.Errorf("write: %w", fencing.ErrStale)
-		})
+		}, election.NoRetry())
 		require.NoError(t, <-p.done)
 		// The function's own last word is told beside ctx's.
 		p = s.run(x, 1, func(ctx context.Context, _ *election.Term) error { <-ctx.Done(); return oops })
@@ -464,6 +469,10 @@ func TestElectionMistakes(t *testing.T) {
 		require.ErrorIs(t, election.Run(nil, n, "lead", until), &quorumlock.InvalidError{What: "ctx"})
 		_, err := election.Campaign(ctx, n, "")
 		require.ErrorIs(t, err, &quorumlock.InvalidError{What: "name"})
+		require.ErrorIs(t, election.Run(ctx, n, "fast/lead", until), &quorumlock.InvalidError{What: "name"})
+		_, err = election.Campaign(ctx, n, "fast/lead")
+		require.ErrorIs(t, err, &quorumlock.InvalidError{What: "name"})
+		require.ErrorIs(t, election.Run(ctx, n, "lead", until, election.Retry(time.Second), election.NoRetry()), &quorumlock.InvalidError{What: "option"})
 		_, err = election.LeaderOf(ctx, n, "")
 		require.ErrorIs(t, err, &quorumlock.InvalidError{What: "name"})
 		for _, err := range election.Observe(ctx, n, "") {
@@ -488,14 +497,14 @@ func TestElectionMistakes(t *testing.T) {
 	})
 }
 
-func TestElectionPanicReleases(t *testing.T) {
+func TestPanicWithNoRetryReleasesAndContinues(t *testing.T) {
 	playing(t, func(t *testing.T, x *simtest.Sim, s *stage) {
 		var follower *player
 		require.PanicsWithValue(t, "boom", func() {
 			_ = election.Run(t.Context(), x.Node(1), "lead", func(context.Context, *election.Term) error {
 				follower = s.run(x, 2, until)
 				panic("boom")
-			})
+			}, election.NoRetry())
 		})
 		synctest.Wait()
 		require.Equal(t, uint64(2), leader(t, x, 3))

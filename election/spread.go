@@ -16,10 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/spread"
 )
 
-const (
-	defaultListInterval = 10 * time.Second
-	defaultKeyBackoff   = 30 * time.Second
-)
+const defaultListInterval = 10 * time.Second
 
 // Spread runs each key, such as a tenant or a shard, in exactly one of the processes that call Spread with this prefix. It
 // divides the keys evenly, and calls lead in a goroutine of its own for each key that this process gets.
@@ -38,7 +35,7 @@ const (
 // The result of lead affects only its own key:
 //
 //   - nil: lead is called again, in a new term. If lead has returned within 100 ms, that counts as an error.
-//   - an error or a panic: the same, after a backoff that grows to about 30 s (see [Retry]). The key stays in this process
+//   - an error or a panic: the same, after a backoff of up to 30 s (see [Retry]). The key stays in this process
 //     meanwhile, so use [Health] to take all keys away from a process that cannot work.
 //   - ErrStop: this process leaves the key to the others, for as long as the key stays in its list.
 //
@@ -63,7 +60,7 @@ func Spread(ctx context.Context, node *quorumlock.Node, prefix string,
 	case lead == nil:
 		return check.NilError("fn")
 	}
-	c := newConfig(append([]Option{Retry(defaultKeyBackoff)}, opts...))
+	c := newConfig(opts)
 	if err := errors.Join(check.Context(ctx), spread.CheckPrefix(prefix), c.checkForSpread()); err != nil {
 		return err
 	}
@@ -91,6 +88,8 @@ func (c *config) checkForSpread() error {
 		return check.Invalid("option", "PreferNewest", "is for Run: Spread prefers new processes by itself")
 	case c.acceptYield != nil:
 		return check.Invalid("option", "Yield", "is for Run: Spread would give the key back to the same process")
+	case c.noRetry:
+		return check.Invalid("option", "NoRetry", "is for Run: return ErrStop to give up a key")
 	case cronErr != nil:
 		return cronErr
 	case c.listInterval != nil && *c.listInterval < time.Millisecond: // a number without its unit

@@ -387,6 +387,7 @@ func TestSpreadRejectsBadArguments(t *testing.T) {
 			`prefix: ""`:        election.Spread(ctx, node, "", keys, lead),
 			`prefix: "fast/a/"`: election.Spread(ctx, node, "fast/a/", keys, lead),
 			"PreferNewest":      with(election.PreferNewest()),
+			"NoRetry":           with(election.NoRetry()),
 			"Yield":             with(election.Yield(nil)),
 			"AtLeastOnce":       with(election.AtLeastOnce()),
 			"Drain":             with(election.Drain(time.Second)),

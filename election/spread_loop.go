@@ -123,7 +123,8 @@ func (l *spreadLoop) followHealth(ctx context.Context) {
 		l.healthErr.Store(nil)
 		l.wake()
 		healthy, cancel := context.WithCancelCause(ctx)
-		stopChecks := l.health.watch(healthy, cancel)
+		var checks sync.WaitGroup
+		l.health.watch(healthy, cancel, &checks)
 		<-healthy.Done()
 		if cause := context.Cause(healthy); ctx.Err() == nil {
 			l.healthErr.Store(&cause)
@@ -131,8 +132,8 @@ func (l *spreadLoop) followHealth(ctx context.Context) {
 			l.wake()
 			report(cause)
 		}
-		stopChecks()
-		if sleep(ctx, l.health.interval) != nil {
+		checks.Wait()
+		if sleep(ctx, l.health.shortestInterval()) != nil {
 			return
 		}
 	}

@@ -1,6 +1,7 @@
 package election
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 	"time"
@@ -92,16 +93,24 @@ func (m *membership) joinAndStay(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	held, cancel := hold.Context(ctx)
-	defer cancel()
+	// With a context from Hold.Context, Shutdown would take the membership for work, and wait for its release.
+	held, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() {
+		select {
+		case <-hold.Done():
+			cancel(hold.Err())
+		case <-held.Done():
+		}
+	}()
 	m.sendReports(held, hold, published)
-	return context.Cause(held)
+	return cmp.Or(context.Cause(held), hold.Err())
 }
 
-// sendReports publishes each new report until ctx ends.
+// sendReports publishes each new report until ctx or the hold ends.
 func (m *membership) sendReports(ctx context.Context, hold *quorumlock.Hold, published string) {
 	delays := backoff.Exponential{Min: minBackoff, Max: defaultMaxBackoff}
-	for ctx.Err() == nil {
+	for ctx.Err() == nil && hold.Err() == nil {
 		report := *m.report.Load()
 		if report == published {
 			select {
@@ -114,7 +123,7 @@ func (m *membership) sendReports(ctx context.Context, hold *quorumlock.Hold, pub
 		if err == nil {
 			published = report
 			delays.Reset()
-		} else if ctx.Err() == nil {
+		} else if ctx.Err() == nil && hold.Err() == nil {
 			m.log.Warn("cannot tell the other members of the spread about this process", "err", err)
 			published = "" // the value may or may not have changed
 			_ = sleep(ctx, delays.Next())

@@ -34,23 +34,18 @@ func (s *staleStreak) reset() { s.terms = 0 }
 
 func (s *staleStreak) needsWarning() bool { return s.terms > 1 }
 
-// A staleWarning counts an election in the node's warning about failing elections while its staleStreak lasts.
+// A staleWarning counts a job in the node's warning about failing elections while its staleStreak lasts.
 // It is not safe for concurrent use.
 type staleWarning struct {
 	node *quorumlock.Node
 	name string
 
 	streak staleStreak
-	remove func()      // nil without a warning
-	expiry *time.Timer // nil unless expireAfter was called for this warning
+	remove func() // nil without a warning
 }
 
 // record is like that of staleStreak, and updates the warning.
 func (w *staleWarning) record(termErr, err error) {
-	if hasExpired := w.expiry != nil && !w.expiry.Stop(); hasExpired {
-		w.streak.reset()
-	}
-	w.expiry = nil
 	if removeFormer := w.remove; removeFormer != nil {
 		defer removeFormer() // after the new one is there, so that Status shows no gap
 	}
@@ -58,13 +53,6 @@ func (w *staleWarning) record(termErr, err error) {
 	w.streak.record(termErr, err)
 	if w.streak.needsWarning() {
 		w.remove = impl(w.node).ReportElectionFailure(w.name, writesAreStale, err)
-	}
-}
-
-// expireAfter ends the warning and its streak, if there is a warning, unless record is called within d.
-func (w *staleWarning) expireAfter(d time.Duration) {
-	if w.remove != nil {
-		w.expiry = time.AfterFunc(min(d, maxStaleWarningLifetime), w.remove)
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -26,7 +25,7 @@ func TestStatsShowLeadershipAndFailures(t *testing.T) {
 			}
 			seen = append(seen, node.Stats().Elections["exporter"])
 			return result
-		}, election.Retry(time.Second)))
+		}))
 		require.Equal(t, []quorumlock.ElectionStats{{Leading: true}, {Leading: true, Failures: 1}, {Leading: true, Failures: 1}, {Failures: 2}}, seen)
 		require.Empty(t, node.Stats().Elections)
 	})

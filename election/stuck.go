@@ -3,12 +3,13 @@ package election
 import (
 	"context"
 	"log/slog"
+	"sync"
 	"time"
 )
 
 // watchForStuck reports a lead function that is still running a grace period after its term has ended. The caller closes
 // returned when the function returns, and then calls wait. A running term needs no goroutine for this, which matters to a
-// spread with many keys. alsoReport may be nil.
+// spread with many keys.
 func (c *config) watchForStuck(t *Term, log *slog.Logger, returned <-chan struct{}, alsoReport func()) (wait func()) {
 	finished := make(chan struct{})
 	stop := context.AfterFunc(t.ctx, func() {
@@ -34,17 +35,18 @@ func (c *config) reportIfStuck(t *Term, log *slog.Logger, returned <-chan struct
 	case <-time.After(c.grace):
 	}
 	log.Error("function ignores that its term has ended", "token", t.Token(), "cause", t.Err(), "for", c.grace)
-	if alsoReport != nil {
-		alsoReport()
+	alsoReport()
+	for _, watchdog := range c.stuckTerms {
+		watchdog.Store(t, t.Name())
 	}
-	if c.stuckTerms != nil {
-		c.stuckTerms.Store(t, t.Name())
-		defer func() {
-			<-returned
-			c.stuckTerms.Delete(t)
-		}()
+	// A panic in a callback is not recovered: the callback may mean to end the process, and the stuck function with it.
+	var callbacks sync.WaitGroup
+	for _, callback := range c.onStuck {
+		callbacks.Go(func() { callback(t) })
 	}
-	if c.onStuck != nil {
-		c.onStuck(t)
+	<-returned
+	for _, watchdog := range c.stuckTerms {
+		watchdog.Delete(t)
 	}
+	callbacks.Wait()
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -40,8 +41,11 @@ func newTerm(node *quorumlock.Node, hold *quorumlock.Hold, campaignCtx context.C
 // Resign.
 //
 // If ctx ends first, the replica leaves the queue and holds nothing. ctx bounds only the campaign, not the term. Errors
-// are those of quorumlock.Node.Acquire.
+// are those of quorumlock.Node.Acquire, and ErrInvalid for a name that begins with quorumlock.FastPrefix.
 func Campaign(ctx context.Context, node *quorumlock.Node, name string, opts ...Option) (*Term, error) {
+	if err := checkReplicated(name); err != nil {
+		return nil, err
+	}
 	c := newConfig(opts)
 	hold, err := node.Acquire(ctx, name, quorumlock.Value(c.value))
 	if err != nil {
@@ -49,6 +53,14 @@ func Campaign(ctx context.Context, node *quorumlock.Node, name string, opts ...O
 	}
 	campaignCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	return newTerm(node, hold, campaignCtx, cancel), nil
+}
+
+// checkReplicated rejects the name of a fast lock, which is lost with the one replica that has granted it.
+func checkReplicated(name string) error {
+	if strings.HasPrefix(name, quorumlock.FastPrefix) {
+		return check.Invalid("name", check.Quote(name), fmt.Sprintf("must not begin with %q: an election is replicated", quorumlock.FastPrefix))
+	}
+	return nil
 }
 
 // Name returns the name of the election, which is also the name of its lock.
