@@ -42,18 +42,18 @@ func (in *instance) serve(ctx context.Context) error {
 			}
 		})
 	}
-	running.Wait() // before Shutdown, which frees the locks even if a job still runs
+	running.Wait() // before Shutdown, which would cancel a cron run that is about to finish
 
 	deadline, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
 	return errors.Join(append(errs, node.Shutdown(deadline))...)
 }
 
-// export is a singleton: it runs on one instance at a time. Without Retry, its error would end one instance after the other.
+// export is a singleton: it runs on one instance at a time.
 func (in *instance) export(ctx context.Context, node *quorumlock.Node) error {
 	return election.Run(ctx, node, exporter, func(ctx context.Context, term *election.Term) error {
 		return in.keepWriting(ctx, exporter, term.Token(), 50*time.Millisecond)
-	}, election.Retry(30*time.Second), election.Logger(in.log), election.PreferNewest())
+	}, election.PreferNewest())
 }
 
 // bill is a cron job: every instance comes to each planned time, and at most one runs it.
@@ -61,7 +61,7 @@ func (in *instance) bill(ctx context.Context, node *quorumlock.Node) error {
 	return election.Cron(ctx, node, "billing", election.Every(time.Second), func(_ context.Context, planned time.Time, _ fencing.Token) error {
 		in.tell(report{Ran: planned})
 		return nil
-	}, election.Drain(8*time.Second), election.Logger(in.log))
+	})
 }
 
 // keepInbox holds a lock that no other instance wants, and takes it again if it is lost.

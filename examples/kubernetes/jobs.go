@@ -12,8 +12,8 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 )
 
-// Every pod runs these jobs. None returns the error of its work: that would end the process, then the next one that gets
-// the same work, and soon the quorum.
+// Every pod runs these jobs. None passes the error of its work to app.Serve: that would end the process, then the next
+// one that gets the same work, and soon the quorum.
 
 // export is a singleton: it runs in one pod at a time. It passes to the newest pod, which a rolling update will not stop again.
 // An operator can move it with "quorumlock yield".
@@ -23,7 +23,7 @@ func export(ctx context.Context, node *quorumlock.Node) error {
 		defer slog.Info("the exporter stops", "token", uint64(term.Token()))
 		<-ctx.Done() // an application would export until then, and send the token with each write
 		return nil
-	}, election.Retry(30*time.Second), election.Logger(slog.Default()), election.PreferNewest(), election.Yield(nil))
+	}, election.PreferNewest(), election.Yield(nil))
 }
 
 // report is a scheduled job: every pod has the schedule, and at most one of them gets each run.

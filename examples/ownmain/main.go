@@ -68,10 +68,8 @@ func serve(ctx context.Context, node *quorumlock.Node, listener net.Listener) er
 		})
 	}
 	start(func() error { return node.Ready(ctx) }) // fails if the node can never take locks
-	start(func() error { return election.Run(ctx, node, "exporter", export, election.Retry(30*time.Second)) })
-	start(func() error {
-		return election.Cron(ctx, node, "report", election.Every(time.Minute), report, election.Drain(8*time.Second))
-	})
+	start(func() error { return election.Run(ctx, node, "exporter", export) })
+	start(func() error { return election.Cron(ctx, node, "report", election.Every(time.Minute), report) })
 	start(func() error { return server.Serve(listener) })
 	start(func() error {
 		<-ctx.Done()
@@ -81,7 +79,7 @@ func serve(ctx context.Context, node *quorumlock.Node, listener net.Listener) er
 	})
 	err := group.Wait()
 
-	// The node stops last, because Shutdown frees the locks of any work that is still running.
+	// The node stops last, because Shutdown cancels any work that still runs under a lock.
 	shutdownCtx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
 	defer cancel()
 	return errors.Join(err, node.Shutdown(shutdownCtx))

@@ -67,7 +67,6 @@ func run(ctx context.Context, getenv func(string) string) error {
 		defer locks.Close() // after the node has shut down, and its clients have moved to other replicas
 	}
 
-	watched, hung := election.Watchdog()
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(metrics.New(s.node))
 	page := dashboard.New(s.node, dashboard.Options{
@@ -79,15 +78,14 @@ func run(ctx context.Context, getenv func(string) string) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /invoices/{number}/pay", s.pay)
 	mux.HandleFunc("GET /invoices/{number}", s.show)
-	mux.Handle("GET /live", app.Live(s.node, hung))
+	mux.Handle("GET /live", app.Live(s.node))
 	mux.Handle("GET /ready", app.Ready(s.node))
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 	mux.Handle("/quorumlock/", http.StripPrefix("/quorumlock", page))
 	server := &http.Server{Addr: cmp.Or(getenv("HTTP"), "127.0.0.1:8080"), Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	slog.Info("serving", "address", server.Addr)
 	return app.Serve(ctx, s.node, server, s.remind, func(ctx context.Context) error {
-		// Without Retry, an error of export would end this process, then the next leader's, and soon the quorum.
-		return election.Run(ctx, s.node, "exporter", s.export, election.Retry(30*time.Second), election.Logger(slog.Default()), watched)
+		return election.Run(ctx, s.node, "exporter", s.export)
 	})
 }
 

@@ -104,8 +104,6 @@ func (w *worker) run(ctx context.Context) (err error) {
 	w.tell(report{What: reportReady})
 
 	err = election.Run(ctx, node, job, func(term context.Context, t *election.Term) error { return w.export(ctx, term, t) },
-		election.Logger(log),
-		election.Retry(time.Second),
 		election.OnIgnored(func(*election.Term) { os.Exit(exitFailed) }), // rather dead than in the way
 	)
 	return ignoreIf(ctx, err)

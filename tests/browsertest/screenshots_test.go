@@ -117,7 +117,7 @@ func runExporter(ctx context.Context, n *testcluster.Node) error {
 	return election.Run(ctx, n.Node, "exporter", func(ctx context.Context, _ *election.Term) error {
 		<-ctx.Done()
 		return nil
-	}, election.Retry(30*time.Second), podValue(n))
+	}, podValue(n))
 }
 
 func runReport(ctx context.Context, n *testcluster.Node) error {

@@ -160,7 +160,6 @@ var rules = map[string]rule{
 	"wait for the event":     noSleep,
 	"test code is for tests": noTestLibraries,
 	"a library is silent":    noExit,
-	"singletons retry":       singletonsRetry,
 	"short is recorded":      shortIsRecorded,
 }
 
@@ -297,26 +296,6 @@ func named(f *file) []string {
 		}
 	}
 	return nil
-}
-
-// singletonsRetry keeps the examples safe to copy: an error of the function would end one leader's process after the other.
-func singletonsRetry(f *file) (wrong []string) {
-	if f.test || !strings.HasPrefix(f.dir, "examples/") {
-		return nil
-	}
-	calls := func(name string) func(ast.Expr) bool {
-		return func(e ast.Expr) bool {
-			call, ok := e.(*ast.CallExpr)
-			return ok && types.ExprString(call.Fun) == name
-		}
-	}
-	ast.Inspect(f.File, func(n ast.Node) bool {
-		if call, ok := n.(*ast.CallExpr); ok && calls("election.Run")(call) && !slices.ContainsFunc(call.Args, calls("election.Retry")) {
-			wrong = append(wrong, f.at(n)+": election.Run without election.Retry")
-		}
-		return true
-	})
-	return wrong
 }
 
 func noSleep(f *file) (wrong []string) {
@@ -528,8 +507,6 @@ func TestRulesBite(t *testing.T) {
 		{"test code is for tests", "x.go", `package p; import _ "` + module + `/internal/testing/lab"`, true},
 		{"test code is for tests", "locktest/x.go", `package p; import _ "` + module + `/internal/testing/lab"`, false},
 		{"test code is for tests", "x_test.go", `package p; import _ "github.com/stretchr/testify/require"`, false},
-		{"singletons retry", "examples/x/x.go", `package p; func f() { election.Run(ctx, node, "x", lead) }`, true},
-		{"singletons retry", "examples/x/x.go", `package p; func f() { election.Run(ctx, node, "x", lead, election.Retry(d)) }`, false},
 		{"a library is silent", "x.go", `package p; import "os"; func f() { os.Exit(1) }`, true},
 		{"a library is silent", "x.go", `package p; import "fmt"; func f() { fmt.Println(1) }`, true},
 		{"a library is silent", "examples/x/x.go", `package p; import "fmt"; func f() { fmt.Println(1) }`, false},
