@@ -23,13 +23,18 @@ import (
 
 // This file contains the code of docs/ELECTIONS.md, and tests what the page says about it.
 
-func singleton(ctx context.Context, node *quorumlock.Node, mux *http.ServeMux, export func(context.Context, fencing.Token) error) error {
+func singleton(ctx context.Context, node *quorumlock.Node, export func(context.Context, fencing.Token) error) error {
+	err := election.Run(ctx, node, "exporter", func(ctx context.Context, term *election.Term) error {
+		return export(ctx, term.Token()) // ctx is canceled before another instance takes over
+	})
+	return err
+}
+
+func watchedSingleton(ctx context.Context, node *quorumlock.Node, mux *http.ServeMux, export func(context.Context, *election.Term) error, makesProgress func(context.Context) error) error {
 	watchdog, check := election.Watchdog()
 	mux.Handle("GET /live", app.Live(node, check))
 
-	err := election.Run(ctx, node, "exporter", func(ctx context.Context, term *election.Term) error {
-		return export(ctx, term.Token()) // ctx is canceled before another instance takes over
-	}, election.Retry(30*time.Second), watchdog)
+	err := election.Run(ctx, node, "exporter", export, election.Health(makesProgress, 5*time.Second), watchdog)
 	return err
 }
 
@@ -89,7 +94,7 @@ func TestFailingSingletonEndsNoProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var terms atomic.Int32
 		defer serveOnAll(t, func(ctx context.Context, node *quorumlock.Node) error {
-			return singleton(ctx, node, http.NewServeMux(), func(ctx context.Context, _ fencing.Token) error {
+			return singleton(ctx, node, func(ctx context.Context, _ fencing.Token) error {
 				if terms.Add(1) < 5 {
 					return errors.New("the database is down")
 				}
@@ -104,16 +109,22 @@ func TestFailingSingletonEndsNoProcess(t *testing.T) {
 func TestWatchdogCatchesOnlyAFunctionThatOutlivesItsTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := locktest.New(t, locktest.Config{Replicas: 1, Seed: testenv.Seed(t)}).Node(1)
-		ctx, endTerm := context.WithCancel(t.Context())
+		ctx, cancel := context.WithCancel(t.Context())
+		var isStalled atomic.Bool
 		mux, began, hang := http.NewServeMux(), make(chan struct{}), make(chan struct{})
 		var run sync.WaitGroup
 		defer run.Wait()
 		defer close(hang)
-		defer endTerm()
+		defer cancel()
 		run.Go(func() {
-			_ = singleton(ctx, node, mux, func(context.Context, fencing.Token) error {
+			_ = watchedSingleton(ctx, node, mux, func(context.Context, *election.Term) error {
 				close(began)
 				<-hang
+				return nil
+			}, func(context.Context) error {
+				if isStalled.Load() {
+					return errors.New("no progress")
+				}
 				return nil
 			})
 		})
@@ -124,9 +135,9 @@ func TestWatchdogCatchesOnlyAFunctionThatOutlivesItsTerm(t *testing.T) {
 			return w.Code
 		}
 		<-began
-		require.Equal(t, http.StatusOK, probeAfter(30*time.Second), "it hangs within its term")
-		endTerm()
-		require.Equal(t, http.StatusOK, probeAfter(9*time.Second))
+		require.Equal(t, http.StatusOK, probeAfter(32*time.Second), "it hangs within its term")
+		isStalled.Store(true) // the next check is due in 3 s
+		require.Equal(t, http.StatusOK, probeAfter(12*time.Second))
 		require.Equal(t, http.StatusServiceUnavailable, probeAfter(2*time.Second))
 	})
 }
