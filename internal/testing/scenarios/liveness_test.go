@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/app"
 	"github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -102,6 +103,7 @@ func TestLiveFailsWhileAFunctionOutlastsItsLostLock(t *testing.T) {
 
 // A function that is slow to end under a lock that it still holds is no second holder.
 func TestLiveCountsFromTheLossAndNotFromTheCancellation(t *testing.T) {
+	testenv.SkipSlow(t)
 	for name, call := range lockedCalls {
 		t.Run(name, func(t *testing.T) {
 			withDeafFunction(t, call, func(t *testing.T, f deafFunction) {
