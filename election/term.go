@@ -38,7 +38,7 @@ func newTerm(node *quorumlock.Node, hold *quorumlock.Hold, campaignCtx context.C
 }
 
 // Campaign waits in the queue for the leadership, and returns when this replica leads. The caller must eventually call
-// Resign.
+// Resign, also if the term has ended: Node.Shutdown ends the term, and then waits for that call.
 //
 // If ctx ends first, the replica leaves the queue and holds nothing. ctx bounds only the campaign, not the term. Errors
 // are those of quorumlock.Node.Acquire, and ErrInvalid for a name that begins with quorumlock.FastPrefix.
