@@ -76,6 +76,7 @@ func (c *config) checkForCron() error {
 	}{
 		{"Retry", c.retry}, {"Value", c.value != ""}, {"Health", c.health.check != nil}, {"Grace", c.grace != 0},
 		{"OnIgnored", c.onStuck != nil}, {"Watchdog", c.stuckTerms != nil}, {"Yield", c.acceptYield != nil}, {"PreferNewest", c.preferNewest},
+		{"NoRetry", c.noRetry},
 	} {
 		if o.isSet {
 			return &quorumlock.InvalidError{What: "option", Value: o.name, Rule: "is for Run: Cron accepts Logger, Drain, StartingDeadline, and AtLeastOnce with MaxAttempts to repeat a failed run"}

@@ -462,6 +462,7 @@ func TestCronRejectsBadArguments(t *testing.T) {
 			"replicated":  election.Cron(ctx, n, "fast/a", eachMinute, job),
 			"not contain": election.Cron(ctx, n, "a#cron-failed", eachMinute, job),
 			"Retry":       election.Cron(ctx, n, "a", eachMinute, job, election.Retry(time.Second)),
+			"NoRetry":     election.Cron(ctx, n, "a", eachMinute, job, election.NoRetry()),
 			"is for Cron": election.Run(ctx, n, "a", func(context.Context, *election.Term) error { return nil }, election.AtLeastOnce()),
 		} {
 			require.ErrorIs(t, err, quorumlock.ErrInvalid, want)

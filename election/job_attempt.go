@@ -105,6 +105,7 @@ func (r *jobRunner) run(ctx context.Context, hold *quorumlock.Hold, plan *cron.P
 	defer stop()
 	jobCtx, cancel := hold.Context(draining)
 	defer cancel()
+	defer impl(r.node).TrackFunction(hold, 0 /* the default grace */)()
 	began := r.env.LeaseClock()
 	err := errors.Join(r.call(jobCtx, planned, hold.Token()), hold.Err())
 	r.stale.record(hold.Err(), err)

@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/app"
 	"github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
@@ -34,6 +35,12 @@ var lockedCalls = map[string]lockedCall{
 	"Spread": func(ctx context.Context, node *quorumlock.Node, work func(context.Context) error) error {
 		list := func(context.Context) ([]string, error) { return []string{"exporter"}, nil }
 		return election.Spread(ctx, node, "tenant/", list, func(ctx context.Context, _ string, _ *election.Term) error { return work(ctx) })
+	},
+	"Do": func(ctx context.Context, node *quorumlock.Node, work func(context.Context) error) error {
+		return node.Do(ctx, "exporter", func(ctx context.Context, _ fencing.Token) error { return work(ctx) })
+	},
+	"Cron": func(ctx context.Context, node *quorumlock.Node, work func(context.Context) error) error {
+		return election.Cron(ctx, node, "exporter", election.Every(5*time.Second), func(ctx context.Context, _ time.Time, _ fencing.Token) error { return work(ctx) })
 	},
 }
 
@@ -57,9 +64,10 @@ func withDeafFunction(t *testing.T, call lockedCall, test func(*testing.T, deafF
 		defer calls.Wait()
 		defer cancel()
 		defer f.finish()
+		begin := sync.OnceFunc(func() { close(began) }) // Cron calls the function again
 		calls.Go(func() {
 			_ = call(ctx, c.Node(1), func(context.Context) error {
-				close(began)
+				begin()
 				<-finished
 				return election.ErrStop
 			})
