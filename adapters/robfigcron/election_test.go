@@ -73,3 +73,30 @@ func TestElectionCronAcceptsOddTimeZones(t *testing.T) {
 		})
 	}
 }
+
+// An hourly job is moved from minute 50 to minute 10, in a deploy between the two. In UTC, both runs are in the same hour.
+func TestElectionCronUsesTheCalendarOfCronTZ(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		india, err := time.LoadLocation("Asia/Kolkata")
+		require.NoError(t, err)
+		at := func(hour, minute int) time.Time { return time.Date(2000, 1, 1, hour, minute, 0, 0, india) }
+		<-time.After(time.Until(at(5, 45)))
+		node := locktest.New(t, locktest.Config{Replicas: 1, Options: func(o *quorumlock.Options) {
+			o.ElectionTimeout, o.SessionTTL = 10*time.Second, time.Hour
+		}}).Node(1)
+		var runs []string
+		runUntil := func(spec string, end time.Time) {
+			schedule, err := cron.ParseStandard("CRON_TZ=Asia/Kolkata " + spec)
+			require.NoError(t, err)
+			ctx, cancel := context.WithDeadline(t.Context(), end)
+			defer cancel()
+			require.ErrorIs(t, election.Cron(ctx, node, "report", schedule, func(_ context.Context, planned time.Time, _ fencing.Token) error {
+				runs = append(runs, planned.In(india).Format("15:04"))
+				return nil
+			}), context.DeadlineExceeded)
+		}
+		runUntil("50 * * * *", at(6, 12))
+		runUntil("10 * * * *", at(6, 13))
+		require.Equal(t, []string{"05:50", "06:10"}, runs)
+	})
+}
