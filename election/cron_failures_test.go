@@ -94,6 +94,7 @@ func TestOtherProcessesReportAnInterruptedRunUnlessItIsRetried(t *testing.T) {
 	for _, opt := range []election.Option{nil, election.AtLeastOnce()} {
 		withJob(t, func(t *testing.T, _ *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
 			j.work = takes(10 * time.Second)
+			j.opts = []election.Option{election.Drain(0)}
 			stop := j.start(eachMinute, opt, nodes[0])
 			advanceTo(62)
 			defer j.start(eachMinute, opt, nodes[1])()

@@ -9,11 +9,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 )
 
-// Drain gives a run that is in progress this much time to finish after the ctx of Cron has ended, as it does in a deploy.
+// defaultDrain leaves time to record a run's outcome within the 10 s that app.Serve waits for its jobs.
+const defaultDrain = 8 * time.Second
+
+// Drain sets how much time a run that is in progress has to finish after the ctx of Cron has ended, as it does in a deploy.
 // The run keeps its lock meanwhile, and no further run is claimed. The loss of the lock still cancels the run at once.
 //
-// The node must stay open until Cron has returned. app.Serve waits 10 s for that, so pass at most 8 s there.
-// Default: 0, which cancels the run together with ctx.
+// Default: 8 s, which is the most that app.Serve has time for. 0 cancels the run together with ctx.
 func Drain(timeout time.Duration) Option { return func(c *config) { c.drain = &timeout } }
 
 // StartingDeadline makes Cron skip a run that cannot start within this time after its planned time, like

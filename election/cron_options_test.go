@@ -56,19 +56,20 @@ func clients(t *testing.T, x *simtest.Sim, count int) (nodes []*quorumlock.Node,
 // The run begins between the seconds 60 and 61, and its process is told to stop at 62.
 func TestDrain(t *testing.T) {
 	for name, c := range map[string]struct {
-		work, drain      time.Duration
+		work             time.Duration
+		drain            election.Option
 		losesLock, fails bool
 		returnsAt        int
 	}{
-		"the run finishes":   {work: 5 * time.Second, drain: 8 * time.Second, returnsAt: 65},
-		"the time is up":     {work: time.Hour, drain: 8 * time.Second, fails: true, returnsAt: 70},
-		"the lock is lost":   {work: time.Hour, drain: 8 * time.Second, losesLock: true, fails: true, returnsAt: 63},
-		"another run is due": {work: 70 * time.Second, drain: time.Hour, returnsAt: 130},
+		"the run finishes":   {work: 5 * time.Second, returnsAt: 65},
+		"the time is up":     {work: time.Hour, fails: true, returnsAt: 70},
+		"the lock is lost":   {work: time.Hour, losesLock: true, fails: true, returnsAt: 63},
+		"another run is due": {work: 70 * time.Second, drain: election.Drain(time.Hour), returnsAt: 130},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withJob(t, func(t *testing.T, _ *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
 				j.work = takes(c.work)
-				stop := j.start(eachMinute, election.Drain(c.drain), nodes[0])
+				stop := j.start(eachMinute, c.drain, nodes[0])
 				advanceTo(62)
 				var stopping sync.WaitGroup
 				stopping.Go(stop)
@@ -86,6 +87,17 @@ func TestDrain(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDrainOfZeroCancelsARunAtOnce(t *testing.T) {
+	withJob(t, func(t *testing.T, _ *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
+		j.work = takes(5 * time.Second)
+		stop := j.start(eachMinute, election.Drain(0), nodes[0])
+		advanceTo(62)
+		stop()
+		require.WithinRange(t, time.Now(), second(62), second(63))
+		require.True(t, onlyJob(t, nodes[1]).Failed)
+	})
 }
 
 func TestStartingDeadlineSkipsALateRunOnce(t *testing.T) {
@@ -157,7 +169,7 @@ func TestAnotherProcessLogsThatAnInterruptedRunIsGivenUp(t *testing.T) {
 		defer j.start(eachHour, election.AtLeastOnce(), nodes[1])()
 		advanceTo(14)
 		stop()
-		advanceTo(20)
+		advanceTo(28)
 		require.Len(t, j.all(), 1)
 		require.Equal(t, 1, strings.Count(j.logged(), "it has reached MaxAttempts"))
 	})

@@ -152,6 +152,7 @@ func TestRetriesReachThePodsThatDidNotWait(t *testing.T) {
 func TestStoppingPodFindsTheNewestAmongMany(t *testing.T) {
 	withPods(t, 12, func(t *testing.T, j *cronJob, pods []*quorumlock.Node) {
 		j.work = afterFirstRun(takes(time.Hour))
+		j.opts = []election.Option{election.Drain(0)}
 		stop := startEach(j, election.AtLeastOnce(), pods, time.Second)
 		defer stop(pods...)
 		advanceTo(65)
@@ -199,6 +200,7 @@ func TestRunsThatOverrunStaySpread(t *testing.T) {
 func TestDueRunMeetsItsDeadlineAfterAllWaitersHaveStopped(t *testing.T) {
 	withPods(t, 4, func(t *testing.T, j *cronJob, pods []*quorumlock.Node) {
 		j.work = takes(time.Hour)
+		j.opts = []election.Option{election.Drain(0)}
 		stop := startEach(j, election.StartingDeadline(3*time.Second), pods, 0)
 		defer stop(pods...)
 		advanceTo(110)

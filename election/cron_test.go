@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"slices"
 	"strings"
@@ -255,6 +256,7 @@ func TestCronRecordsARunThatEndsDuringAShutdown(t *testing.T) {
 			<-time.After(10 * time.Second)
 			return nil
 		}
+		j.opts = []election.Option{election.Drain(0)}
 		stop := j.start(eachMinute, election.AtLeastOnce(), nodes[0])
 		advanceTo(12)
 		defer j.start(eachMinute, election.AtLeastOnce(), nodes[1])()
@@ -299,6 +301,52 @@ func TestCronWithAChangedSchedule(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A job is moved from second 40 of each minute to second 20, in a deploy between the two.
+func TestCronMakesUpARunThatIsMovedIntoThePast(t *testing.T) {
+	atSecond := func(s time.Duration) election.Schedule {
+		return scheduleFunc(func(t time.Time) time.Time { return eachMinute.Next(t.Add(-s * time.Second)).Add(s * time.Second) })
+	}
+	for name, c := range map[string]struct {
+		opt   election.Option
+		want  []int
+		skips uint64
+	}{
+		"default":             {nil, []int{40, 80, 140}, 0},
+		"AtLeastOnce":         {election.AtLeastOnce(), []int{40, 80, 140}, 0},
+		"within the deadline": {election.StartingDeadline(15 * time.Second), []int{40, 80, 140}, 0},
+		"after the deadline":  {election.StartingDeadline(5 * time.Second), []int{40, 140}, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withJob(t, func(t *testing.T, _ *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
+				stopOld := j.start(atSecond(40), nil, nodes[0])
+				advanceTo(90)
+				defer j.start(atSecond(20), c.opt, nodes[1:]...)()
+				advanceTo(95)
+				stopOld()
+				advanceTo(170)
+				require.Equal(t, c.want, j.planned())
+				require.Equal(t, quorumlock.JobStats{Skips: c.skips}, totals(nodes...))
+			})
+		})
+	}
+}
+
+func TestCronOutlastsANilPointerAsAnError(t *testing.T) {
+	withJob(t, func(t *testing.T, _ *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
+		j.work = func(_ context.Context, a attempt) error {
+			if a.number == 1 {
+				return (*fs.PathError)(nil) // its methods panic
+			}
+			return nil
+		}
+		defer j.start(eachMinute, nil, nodes...)()
+		advanceTo(130)
+		require.Equal(t, []int{60, 120}, j.planned())
+		require.Equal(t, quorumlock.JobStats{Failures: 1}, totals(nodes...))
+		require.False(t, onlyJob(t, nodes[0]).Failed)
+	})
 }
 
 func TestCronTakesOverFromClaimTime(t *testing.T) {

@@ -55,5 +55,5 @@ func work() error {
 	return election.Cron(ctx, node, c.Job, election.Every(time.Second), func(_ context.Context, planned time.Time, _ fencing.Token) error {
 		log.Info(msgRan, "planned", planned, "leader", node.Status().Groups[0].Leader)
 		return nil
-	}, election.Drain(8*time.Second), election.Logger(log))
+	}, election.Logger(log))
 }

@@ -114,17 +114,17 @@ func TestJobAlertsReportOnlyLostRuns(t *testing.T) {
 			m.runUntil(125)
 			m.replaceAll(185)
 		}},
-		"all pods restart twice, and the second pods export no success": {schedule: frequent, opts: []election.Option{election.Drain(8 * time.Second)}, successes: 2, alerts: []string{"ClusterReplaced"}, event: func(m *jobMonitor) {
+		"all pods restart twice, and the second pods export no success": {schedule: frequent, successes: 2, alerts: []string{"ClusterReplaced"}, event: func(m *jobMonitor) {
 			m.runUntil(110)
 			m.replaceAll(110)
 			m.runUntil(162)
 			m.replaceAll(170)
 		}},
-		"an interrupted run": {schedule: daily, event: (*jobMonitor).interrupt, alerts: []string{"JobFailed"}},
-		"a drained run":      {schedule: daily, event: (*jobMonitor).interrupt, successes: 1, opts: []election.Option{election.Drain(8 * time.Second)}},
-		"a retried run":      {schedule: daily, event: (*jobMonitor).interrupt, successes: 1, opts: []election.Option{election.AtLeastOnce(), election.StartingDeadline(time.Hour)}},
+		"an interrupted run": {schedule: daily, event: (*jobMonitor).interrupt, opts: []election.Option{election.Drain(0)}, alerts: []string{"JobFailed"}},
+		"a drained run":      {schedule: daily, event: (*jobMonitor).interrupt, successes: 1},
+		"a retried run":      {schedule: daily, event: (*jobMonitor).interrupt, successes: 1, opts: []election.Option{election.AtLeastOnce(), election.StartingDeadline(time.Hour), election.Drain(0)}},
 		// In both cases, the pod that finds the loss stops before its next scrape.
-		"a skipped run": {schedule: election.Every(50 * time.Second), opts: []election.Option{election.Drain(8 * time.Second)}, successes: 3, alerts: []string{"JobSkipped"},
+		"a skipped run": {schedule: election.Every(50 * time.Second), successes: 3, alerts: []string{"JobSkipped"},
 			before: func(second int) error {
 				if second == 50 {
 					time.Sleep(98 * time.Second)
@@ -133,7 +133,7 @@ func TestJobAlertsReportOnlyLostRuns(t *testing.T) {
 			},
 			event: func(m *jobMonitor) { m.replaceWorkerAt(156) },
 		},
-		"a run that is given up": {schedule: frequent, opts: []election.Option{election.AtLeastOnce()}, successes: 2, alerts: []string{"JobFailed"},
+		"a run that is given up": {schedule: frequent, opts: []election.Option{election.AtLeastOnce(), election.Drain(0)}, successes: 2, alerts: []string{"JobFailed"},
 			before: func(second int) error {
 				if second == 80 {
 					return errors.New("the database is down")
