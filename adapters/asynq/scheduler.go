@@ -120,6 +120,8 @@ func blankTaskID() asynq.Option { return asynq.TaskID(" ") }
 // Register registers a task to be enqueued at the times of a cronspec, like asynq's
 // Register. The name identifies the job in the cluster, and must not be used for
 // anything else. An asynq.TaskID among the options has no effect: see TaskID.
+//
+// Register refuses a cronspec that depends on time.Local and would plan other times in UTC.
 func (s *Scheduler) Register(name, cronspec string, task *asynq.Task, opts ...asynq.Option) (entryID string, err error) {
 	if task == nil {
 		return "", errors.New("asynqlock: nil task")
@@ -127,6 +129,10 @@ func (s *Scheduler) Register(name, cronspec string, task *asynq.Task, opts ...as
 	times, err := parseSchedule(cronspec)
 	if err != nil {
 		return "", err
+	}
+	if once.DependsOnProcessZone(times, s.opts.Scheduler.Location, s.now()) {
+		return "", fmt.Errorf("asynqlock: task %s: the schedule depends on the time zone of this process, so a process in another zone would repeat each task. "+
+			"Set Options.Scheduler.Location to a zone from time.LoadLocation, and not to time.Local", once.Quote(name))
 	}
 	e := &entry{name: name, task: task, opts: opts, claimer: once.NewClaims(s.claimStore, name, s.opts.Patience),
 		dueTimes: once.NewDiary(times, s.now(), s.opts.CatchUp)}

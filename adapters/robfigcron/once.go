@@ -25,8 +25,8 @@ type Options struct {
 	// Clock is the replica's clock. Default: time.Now, which is the Cron's.
 	Clock func() time.Time
 	// Location is the Cron's location (cron.WithLocation), for schedules without a
-	// time zone of their own. It must be the same on every replica. Add uses the
-	// Cron's. Default: time.Local, like the Cron's.
+	// time zone of their own. Add uses the Cron's. Default: time.Local, like the
+	// Cron's.
 	Location *time.Location
 	// Patience is the timeout for claiming a run (reserving it for this replica in the cluster), after which the run is
 	// abandoned. With Singleton, it also bounds acquiring and releasing the run's lock. It should be long enough for
@@ -46,7 +46,8 @@ type Options struct {
 // Add adds a job to a Cron, to run once per planned time in the whole cluster. The
 // name identifies the job in the cluster. It has at most quorumlock.MaxNameLen bytes,
 // and must not be used for another job. Add panics if the schedule or the job is nil,
-// or if an interval is not positive.
+// if an interval is not positive, or if the schedule depends on time.Local and would
+// plan other times in UTC.
 //
 // For cron.Every and "@every", the entry gets a schedule of the interval's multiples since 1970.
 func Add(c *cron.Cron, node *quorumlock.Node, name string, schedule cron.Schedule, job cron.Job, o Options) cron.EntryID {
@@ -60,8 +61,8 @@ func Add(c *cron.Cron, node *quorumlock.Node, name string, schedule cron.Schedul
 
 // Once returns a wrapper for one job, for use in a cron.Chain with other wrappers.
 // Put it first: an outer wrapper could skip or delay a run before a replica has
-// claimed it. The schedule must be that of the job. Once panics if the schedule is
-// nil or an interval is not positive, and the wrapper panics if the job is nil.
+// claimed it. The schedule must be that of the job. Once panics for the same
+// schedules as Add, and the wrapper panics if the job is nil.
 //
 // Use Add for cron.Every and "@every", and give it the job inside your other wrappers. A wrapper cannot change when
 // the Cron fires, so such a job never runs if every process lives shorter than the interval. Once logs a warning about
@@ -141,6 +142,10 @@ func claimWrapper(claimStore once.Register, name string, schedule cron.Schedule,
 	var times once.Schedule = schedule
 	if every, ok := multiplesOf(schedule); ok {
 		times = every
+	}
+	if once.DependsOnProcessZone(times, o.Location, o.Clock()) {
+		panic(fmt.Sprintf("robfigcron: job %s: the schedule depends on the time zone of this process, so a process in another zone would repeat each run. "+
+			`Name the zone, as in "CRON_TZ=Europe/Berlin 0 4 * * *", or with cron.WithLocation (for Once, also in Options.Location)`, once.Quote(name)))
 	}
 	report := func(err error) {
 		if o.OnError != nil {

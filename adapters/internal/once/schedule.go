@@ -40,6 +40,12 @@ func (s OnClock) Next(t time.Time) time.Time {
 	return Every(s.Delay).Next(t.Add(max(lead, shown.Sub(t)))).Add(-lead)
 }
 
+// DependsOnProcessZone reports whether a process in another time zone could plan other times than this one. zone is the
+// one in which the scheduler asks s. Only time.Local differs between processes that run the same program.
+func DependsOnProcessZone(s Schedule, zone *time.Location, now time.Time) bool {
+	return zone == time.Local && cron.DependsOnLocalZone(s, now)
+}
+
 // Floor returns the last multiple of d since 1970 that is not after t.
 func Floor(t time.Time, d time.Duration) time.Time { return Every(d).Next(t).Add(-d) }
 
