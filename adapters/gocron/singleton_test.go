@@ -96,3 +96,27 @@ func TestOverlapIsSilentWithoutALogger(t *testing.T) {
 	})
 	require.Empty(t, logged.String())
 }
+
+func TestShutdownOfTheNodeKeepsTheLockOfARun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := locktest.New(t, locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) { o.SessionTTL = 10 * time.Second }})
+		s, err := NewScheduler(nodes.Node(1), Options{})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, s.Shutdown()) }()
+		began := make(chan time.Time, 1)
+		_, err = s.NewJob(gocron.DurationJob(time.Minute), gocron.NewTask(func() {
+			began <- time.Now()
+			time.Sleep(3 * time.Second)
+		}), gocron.WithName("job"), gocron.WithSingletonMode(gocron.LimitModeReschedule))
+		require.NoError(t, err)
+		s.Start()
+		ends := (<-began).Add(3 * time.Second)
+
+		stopped := make(chan error, 1)
+		go func() { stopped <- nodes.Node(1).Shutdown(t.Context()) }()
+		_, err = nodes.Node(2).Acquire(t.Context(), "job#singleton")
+		require.NoError(t, err)
+		require.WithinRange(t, time.Now(), ends, ends.Add(time.Second))
+		require.NoError(t, <-stopped)
+	})
+}

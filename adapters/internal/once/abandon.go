@@ -3,6 +3,7 @@ package once
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
@@ -30,8 +31,9 @@ func abandon(n *node.Node, job string, planned time.Time, err error) {
 	}
 	log := n.JobLogger(job)
 	if errors.Is(err, quorumlock.ErrHeld) {
-		// The user has asked to skip a run that would overlap. That is no fault, so a node without a logger stays silent.
-		log = n.SessionManager().Log.With("job", job)
+		// The user has asked to skip a run that would overlap. That is no fault, so it is counted without a warning.
+		log.Info("runs skipped", "runs", 1, "err", err)
+		log = slog.New(slog.DiscardHandler)
 	}
 	n.ReportSkipped(log, job, cron.RunsAt(planned), err)
 }

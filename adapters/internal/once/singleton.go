@@ -62,8 +62,7 @@ func (s *Singleton) Begin(ctx context.Context) (end func(context.Context) error,
 	return s.watchHold(s.node.Acquire(ctx, s.lock))
 }
 
-// IsRefusal reports whether err means that this process may not take the lock. The caller then either runs the job without
-// the lock, or calls Abandon.
+// IsRefusal reports whether err means that this process may not take the lock. The caller must then call Abandon.
 func IsRefusal(err error) bool {
 	return errors.Is(err, quorumlock.ErrDenied) || errors.Is(err, quorumlock.ErrQuota)
 }
@@ -76,6 +75,7 @@ func (s *Singleton) watchHold(hold *quorumlock.Hold, err error) (func(context.Co
 		}
 		return nil, err
 	}
+	_, endUse := hold.Context(context.Background()) // Shutdown would free a lock without a context while the job still runs
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(stopped)
@@ -88,6 +88,7 @@ func (s *Singleton) watchHold(hold *quorumlock.Hold, err error) (func(context.Co
 		}
 	}()
 	return func(ctx context.Context) error {
+		defer endUse()
 		close(stop)
 		<-stopped
 		ctx, cancel := context.WithTimeout(ctx, s.timeout) // after that the release continues in the background
