@@ -50,10 +50,9 @@
 //
 // A run that is skipped because the lock is held counts in quorumlock.Stats.Jobs, and does not reach Options.OnError.
 //
-// Options.OnError is called when the lock is lost during a run. It is also called when this process is not authorized
-// to take the lock, or the lock would exceed a quota. The job then runs without the lock, and may overlap a run on
-// another replica. The lock counts toward quotas like any other. A very long lock name is truncated and gets a hash
-// suffix.
+// Options.OnError is called when the lock is lost during a run, and when a run is skipped because this process is not
+// authorized to take the lock or the lock would exceed a quota. The lock counts toward quotas like any other. A very
+// long lock name is truncated and gets a hash suffix.
 //
 // quorumlock reserves two name prefixes for its fast tier, whose locks are not replicated: "fast/" for those locks, and
 // "fast tier/" for internal use. If the job's name begins with either, the lock's name gets the prefix
@@ -78,12 +77,18 @@
 //   - gocron.WithLimitedRuns(1) makes the job a timer. It fires one whole interval after it was added or its scheduler
 //     started, so the process must live that long. A job with a higher limit fires at the multiples.
 //
+// A gocron.OneTimeJob claims only the times that it was given, so give all replicas the same ones. A late start with
+// gocron.WithStartAtGrace claims the latest of them that has passed.
+//
 // If you install a custom cron parser with gocron.WithCronImplementation, its schedules other than "@every" must give
 // all replicas the same times.
 //
-// NewJob refuses jobs whose planned times would differ between replicas: gocron.DurationRandomJob, and gocron.DailyJob,
-// WeeklyJob and MonthlyJob with an interval above 1. Unplanned runs, by Job.RunNow or gocron.WithStartImmediately, are
-// skipped, with two exceptions. RunNow may start a planned run that is less than five seconds away, or one that gocron
-// has skipped because of a concurrency limit. The immediate start of a DurationJob or an "@every" job claims the one
-// run of the current interval. Use gocron.NewScheduler for jobs that should run on every replica.
+// NewJob refuses jobs whose planned times would differ between replicas: gocron.DurationRandomJob,
+// gocron.OneTimeJobStartImmediately, and gocron.DailyJob, WeeklyJob and MonthlyJob with an interval above 1. It also
+// refuses a schedule that depends on time.Local and would plan other times in UTC.
+//
+// Unplanned runs, by Job.RunNow or gocron.WithStartImmediately, are skipped, with these exceptions. RunNow may start a
+// planned run that is less than five seconds away, or one that gocron has skipped because of a concurrency limit. The
+// immediate start of a DurationJob or an "@every" job claims the one run of the current interval, and that of a
+// OneTimeJob counts as a late start. Use gocron.NewScheduler for jobs that should run on every replica.
 package gocronlock

@@ -15,9 +15,13 @@ import (
 // counts later runs from there, also after StopJobs. It must follow the user's options.
 func startAtMultiple(d gocron.JobDefinition) gocron.JobOption {
 	startAt := func(t time.Time) gocron.JobOption { return gocron.WithStartAt(gocron.WithStartDateTimePast(t)) }
-	return startOption(definedInterval(d), startAt, gocron.WithLimitedRuns(1),
-		startAt(time.Unix(1, 0)),                                                                    // the user has chosen the times
-		gocron.WithDisabledDistributedJobLocker(true), gocron.WithDistributedJobLocker(new(locker))) // no run is claimed
+	ownStart := startAt(time.Unix(1, 0)) // the user has chosen the times
+	return startOption(definedInterval(d), startAt, gocron.WithLimitedRuns(1), append(withoutClaims(), ownStart)...)
+}
+
+// withoutClaims returns the job options with which gocron does not ask this package's locker.
+func withoutClaims() []gocron.JobOption {
+	return []gocron.JobOption{gocron.WithDisabledDistributedJobLocker(true), gocron.WithDistributedJobLocker(new(locker))}
 }
 
 // detectOwnStart returns a job option that stores in found whether the user has chosen the start. It must precede startAtMultiple.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
@@ -59,10 +60,13 @@ type locker struct {
 type jobState struct {
 	job      job
 	interval time.Duration // for a gocron.DurationJob or "@every"; otherwise 0
-	oneTime  bool          // whether the job is a gocron.OneTimeJob
+	oneTimes timeList      // the times of a gocron.OneTimeJob; otherwise nil
 	claimer  *once.Claims  // claims the job's runs
 	follower *jobState     // finds the planned times while this replica does not lead, so that they do not count as attempted
 
+	zone           *time.Location  // of the scheduler
+	hasOwnName     bool            // gocron.WithName, among the job's own options
+	isUnclaimed    bool            // the job has turned this locker off, or has one of its own
 	hasOwnStart    bool            // gocron.WithStartAt
 	fromCompletion bool            // gocron.WithIntervalFromCompletion
 	overlapPolicy  overlapPolicy   // what happens to a run while another is in progress
@@ -99,6 +103,12 @@ func (l *locker) report(name string, err error) {
 	}
 }
 
+// reportPanic is the default listener for a job's panic. gocron recovers only if a job has such a listener. Otherwise
+// each run would kill another replica.
+func (l *locker) reportPanic(_ uuid.UUID, name string, value any) {
+	once.ReportFailure(l.node, name, fmt.Errorf("panic: %v\n%s", value, debug.Stack()))
+}
+
 func (l *locker) lock(ctx context.Context, name string) (gocron.Lock, error) {
 	if l.elector != nil {
 		if err := l.elector.IsLeader(ctx); err != nil {
@@ -128,10 +138,7 @@ func (l *locker) lock(ctx context.Context, name string) (gocron.Lock, error) {
 	}
 	lock, err := js.beginRun(ctx, name)
 	if once.IsRefusal(err) {
-		// A process may be allowed to claim but not to lock. It has already claimed the run, so skipping here would
-		// keep the job from ever running on any replica.
-		l.report(name, fmt.Errorf("gocronlock: running without the singleton lock: %w", err))
-		return noopLock{}, nil
+		js.claimer.Abandon(planned, err)
 	}
 	return lock, err
 }
@@ -199,14 +206,24 @@ func (js *jobState) dueTime(now, started time.Time) (time.Time, timeList, error)
 	}
 	passed := js.passedOver(times, started, t)
 	js.lastAttempted, js.attemptedEarly, js.lastPlan = t, t.After(now), slices.Clone(times)
-	switch {
-	case js.interval > 0: // a start option may give each replica other times, so round down to one that they share
-		return once.Floor(t, js.interval), passed, nil
-	case js.oneTime || t.Nanosecond() == 0: // calendar schedules plan whole seconds
-		return t, passed, nil
+	if shared := js.sharedTime(t); !shared.IsZero() {
+		return shared, passed, nil
 	}
-	// A fraction of a second reveals an unplanned run, started by gocron.WithStartImmediately.
 	return time.Time{}, nil, ErrNotPlanned
+}
+
+// sharedTime turns a time of gocron's list into the one that all replicas claim, or into zero if there is none. If a first
+// run starts immediately or late (gocron.WithStartAtGrace), the list has the moment of that start, which no other replica has.
+func (js *jobState) sharedTime(t time.Time) time.Time {
+	switch {
+	case js.interval > 0:
+		return once.Floor(t, js.interval)
+	case js.oneTimes != nil:
+		return js.oneTimes.latest(t)
+	case t.Nanosecond() != 0: // calendar schedules plan whole seconds
+		return time.Time{}
+	}
+	return t
 }
 
 // displacesRuns reports whether the user wants a long run to displace the next run.
@@ -221,10 +238,9 @@ func (js *jobState) passedOver(times []time.Time, started, due time.Time) (passe
 	}
 	for _, t := range slices.Concat(js.lastPlan, times) {
 		if t.After(js.lastAttempted) && !t.Before(started) && t.Before(due) {
-			if js.interval > 0 {
-				t = once.Floor(t, js.interval)
+			if shared := js.sharedTime(t); !shared.IsZero() {
+				passed = append(passed, shared)
 			}
-			passed = append(passed, t)
 		}
 	}
 	slices.SortFunc(passed, time.Time.Compare)
@@ -237,6 +253,16 @@ type timeList []time.Time
 func (l timeList) Next(t time.Time) time.Time {
 	if i := slices.IndexFunc(l, t.Before); i >= 0 {
 		return l[i]
+	}
+	return time.Time{}
+}
+
+// latest returns the last time that is not after t, or the zero time.
+func (l timeList) latest(t time.Time) time.Time {
+	for _, planned := range slices.Backward(l) {
+		if !planned.After(t) {
+			return planned
+		}
 	}
 	return time.Time{}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"time"
 
@@ -26,7 +27,15 @@ var (
 	// ErrSameName is returned by NewJob if another job of the scheduler has the same name. Names must be unique,
 	// because the cluster records by job name which runs have been claimed (reserved by one replica).
 	ErrSameName = errors.New("gocronlock: another job has this name")
+
+	errUnnamed = errors.New("gocronlock: the name of a function literal can change in the next build, which would then repeat the runs of this one. " +
+		"Pass gocron.WithName. If the job is deployed already, use the name that `quorumlock jobs` shows")
+	errZone = fmt.Errorf(`%w: the schedule depends on the time zone of this process. Name the zone with gocron.WithLocation, or as in "CRON_TZ=Europe/Berlin 0 4 * * *"`, ErrSchedule)
 )
+
+// functionLiteral matches the names that the compiler makes up, such as main.run.func2.1. They depend on the version of Go,
+// and on the other literals in the function.
+var functionLiteral = regexp.MustCompile(`\.func\d+(\.[^/]*)?$`)
 
 // Options configure NewScheduler. The zero value selects the defaults.
 type Options struct {
@@ -43,15 +52,16 @@ type Options struct {
 	// is called, and not for planned times that gocron itself passed over. With or without OnError, a lost run is logged,
 	// and counted in quorumlock.Stats.Jobs.
 	//
-	// It is also called when a run of a singleton job (gocron.WithSingletonMode) continues without its lock: the error
-	// matches quorumlock.ErrLost, ErrDenied or ErrQuota. gocron's AfterLockError is not called for these.
+	// It is also called when a run of a singleton job (gocron.WithSingletonMode) loses its lock and continues: the error
+	// matches quorumlock.ErrLost. gocron's AfterLockError is not called for that.
 	OnError func(job string, err error)
 }
 
 // NewScheduler returns a gocron.Scheduler whose jobs run once per planned time in the
 // whole cluster. Create it on every replica with the same jobs, under the same names
-// (gocron.WithName; the default is the function's name). It accepts gocron's own
-// options, except gocron.WithDistributedLocker and gocron.WithDistributedElector.
+// (gocron.WithName). The default is the function's name, so NewJob refuses a function
+// literal without that option. The scheduler accepts gocron's own options, except
+// gocron.WithDistributedLocker and gocron.WithDistributedElector.
 func NewScheduler(node *quorumlock.Node, o Options, opts ...gocron.SchedulerOption) (gocron.Scheduler, error) {
 	s, err := newScheduler(node, o, opts...)
 	if err != nil {
@@ -110,7 +120,7 @@ func (s *scheduler) NewJob(d gocron.JobDefinition, t gocron.Task, options ...goc
 	return s.add(d, options, func(all []gocron.JobOption) (gocron.Job, error) { return s.Scheduler.NewJob(d, t, all...) })
 }
 
-// Update implements gocron.Scheduler. It can also return ErrSchedule and ErrSameName, in which case it removes the job.
+// Update implements gocron.Scheduler. It refuses the same jobs as NewJob, and then removes the job.
 func (s *scheduler) Update(id uuid.UUID, d gocron.JobDefinition, t gocron.Task, options ...gocron.JobOption) (gocron.Job, error) {
 	return s.add(d, options, func(all []gocron.JobOption) (gocron.Job, error) { return s.Scheduler.Update(id, d, t, all...) })
 }
@@ -119,9 +129,16 @@ func (s *scheduler) Update(id uuid.UUID, d gocron.JobDefinition, t gocron.Task, 
 // removed from gocron.
 func (s *scheduler) add(d gocron.JobDefinition, options []gocron.JobOption, create func([]gocron.JobOption) (gocron.Job, error)) (gocron.Job, error) {
 	defer s.locker.beginAdd()()
-	js := new(jobState)
-	j, err := create(append(slices.Clip(options), detectOwnStart(&js.hasOwnStart), startAtMultiple(d), detectOverlapPolicy(&js.overlapPolicy),
-		detectOption(&js.fromCompletion, gocron.WithIntervalFromCompletion())))
+	js := &jobState{hasOwnName: includesOptionLike(options, gocron.WithName("any"))}
+	j, err := create(append(slices.Clip(options),
+		detectZone[gocron.JobOption](&js.zone),
+		detectOptionsLike(&js.isUnclaimed, withoutClaims()...),
+		detectOwnStart(&js.hasOwnStart),
+		startAtMultiple(d),
+		detectOverlapPolicy(&js.overlapPolicy),
+		detectOption(&js.fromCompletion, gocron.WithIntervalFromCompletion()),
+		optionUnlessSet(gocron.WithEventListeners(gocron.AfterJobRunsWithPanic(s.locker.reportPanic))),
+	))
 	if err != nil || j == nil {
 		return j, err
 	}
@@ -162,15 +179,22 @@ func (l *locker) awaitAdds(ctx context.Context) error {
 	return nil
 }
 
-// addJob checks that j's schedule gives all replicas the same planned times, and completes the job's state.
+// addJob checks that all replicas give j the same name and planned times, and completes the job's state.
 func (l *locker) addJob(j gocron.Job, js *jobState) error {
+	switch {
+	case js.isUnclaimed:
+	case !js.hasOwnName && functionLiteral.MatchString(j.Name()):
+		return errUnnamed
+	case dependsOnProcessZone(j.Schedule(), js.zone, l.clock.Now()):
+		return errZone
+	}
 	js.job, js.claimer = j, once.NewClaims(l.claimStore, j.Name(), l.claimTimeout)
 	js.singleton = once.NewSingleton(l.node, j.Name(), l.claimTimeout, func(err error) { l.report(j.Name(), err) })
 	switch d := j.Schedule().(type) {
 	case gocron.CronJobSchedule:
 		js.interval = intervalOf(d.Crontab)
 	case gocron.OneTimeJobSchedule:
-		js.oneTime = true
+		js.oneTimes = d.StartAt
 		if len(d.StartAt) == 0 {
 			return fmt.Errorf("%w: it starts immediately", ErrSchedule)
 		}
@@ -208,7 +232,7 @@ func (l *locker) storeJob(js *jobState, name string, calendarStep uint) error {
 	if js.hasOwnStart { // each replica fires at its own point in the interval
 		js.claimer.Lateness += js.interval
 	}
-	js.follower = &jobState{job: js.job, interval: js.interval, oneTime: js.oneTime}
+	js.follower = &jobState{job: js.job, interval: js.interval, oneTimes: js.oneTimes}
 	l.jobs[name] = js
 	return nil
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
-// The job runs from 10 s to 30 s, and OnError must have been called by 25 s.
+// The job would run from 10 s to 30 s, and OnError must have been called by 25 s. A run that is denied its lock is skipped.
 func TestSingletonWithoutItsLock(t *testing.T) {
 	for _, want := range []error{quorumlock.ErrQuota, quorumlock.ErrLost} {
 		synctest.Test(t, func(t *testing.T) {
@@ -27,7 +27,9 @@ func TestSingletonWithoutItsLock(t *testing.T) {
 			node := nodes.Node(1)
 			zero := time.Now().Truncate(time.Minute)
 			until := func(second int) { time.Sleep(time.Until(zero.Add(time.Duration(second) * time.Second))) }
+			wantRuns, wantSkips := 1, 0
 			if want == quorumlock.ErrQuota {
+				wantRuns, wantSkips = 0, 1
 				_, err := node.Acquire(t.Context(), "billing/other")
 				require.NoError(t, err)
 			}
@@ -48,11 +50,11 @@ func TestSingletonWithoutItsLock(t *testing.T) {
 			until(25)
 			early := len(reports)
 			until(35)
-			require.EqualValues(t, 1, runs.Load(), want)
+			require.EqualValues(t, wantRuns, runs.Load(), want)
 			require.Equal(t, 1, early, want)
 			require.ErrorIs(t, <-reports, want)
 			require.Empty(t, reports)
-			require.Zero(t, node.Stats().Jobs["billing/report"].Skips)
+			require.EqualValues(t, wantSkips, node.Stats().Jobs["billing/report"].Skips)
 		})
 	}
 }
