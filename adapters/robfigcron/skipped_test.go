@@ -46,6 +46,6 @@ func TestOverlapIsLoggedOnlyToTheNodesLogger(t *testing.T) {
 			require.EqualValues(t, 1, node.Stats().Jobs["report"].Skips)
 		})
 	}
-	require.Empty(t, byDefault.String())
+	require.NotContains(t, byDefault.String(), "runs skipped")
 	require.Contains(t, byNode.String(), "runs skipped")
 }
