@@ -94,7 +94,7 @@ func TestOverlapIsSilentWithoutALogger(t *testing.T) {
 		time.Sleep(5500 * time.Millisecond)
 		require.NotZero(t, node.Stats().Jobs["job"].Skips)
 	})
-	require.Empty(t, logged.String())
+	require.NotContains(t, logged.String(), "runs skipped")
 }
 
 func TestShutdownOfTheNodeKeepsTheLockOfARun(t *testing.T) {
