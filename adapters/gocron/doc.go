@@ -2,7 +2,7 @@
 // time in a whole cluster, although every replica has its own scheduler.
 //
 //	s, err := gocronlock.NewScheduler(node, gocronlock.Options{})
-//	_, err = s.NewJob(gocron.CronJob("0 2 * * *", false), gocron.NewTask(report), gocron.WithName("nightly report"))
+//	_, err = s.NewJob(gocron.CronJob("CRON_TZ=UTC 0 2 * * *", false), gocron.NewTask(report), gocron.WithName("nightly report"))
 //	s.Start()
 //
 // Start the same jobs under the same names on every replica. The first replica whose clock reaches the planned time

@@ -21,7 +21,7 @@ func ExampleNewScheduler() {
 	}
 	defer s.Shutdown()
 	_, err = s.NewJob(
-		gocron.CronJob("0 2 * * *", false),
+		gocron.CronJob("CRON_TZ=UTC 0 2 * * *", false),
 		gocron.NewTask(func() { log.Println("writing the report") }),
 		gocron.WithName("nightly report"), // the job's name in the cluster
 	)

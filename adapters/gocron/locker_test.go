@@ -31,7 +31,7 @@ func (r register) ClaimTime(_ context.Context, job string, planned time.Time) (b
 }
 
 func TestNewJobRefusesWhatReplicasWouldNotShare(t *testing.T) {
-	s, err := newScheduler(register{}, Options{})
+	s, err := newScheduler(register{}, Options{}, gocron.WithLocation(time.UTC))
 	require.NoError(t, err)
 	defer s.Shutdown()
 	midnight := gocron.NewAtTimes(gocron.NewAtTime(0, 0, 0))

@@ -1,7 +1,7 @@
 // Package robfigcron runs the jobs of github.com/robfig/cron/v3 once per planned time
 // in a whole cluster, although every replica has its own Cron.
 //
-//	schedule, err := cron.ParseStandard("0 2 * * *")
+//	schedule, err := cron.ParseStandard("CRON_TZ=UTC 0 2 * * *")
 //	robfigcron.Add(c, node, "nightly report", schedule, cron.FuncJob(report), robfigcron.Options{})
 //
 // Add the same jobs under the same names and schedules on every replica. The first replica whose clock reaches the

@@ -14,7 +14,7 @@ import (
 func ExampleAdd() {
 	var node *quorumlock.Node // from quorumlock.Open
 
-	schedule, err := cron.ParseStandard("0 2 * * *")
+	schedule, err := cron.ParseStandard("CRON_TZ=UTC 0 2 * * *")
 	if err != nil {
 		log.Fatal(err)
 	}
