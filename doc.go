@@ -96,7 +96,7 @@
 //
 //	err := election.Run(ctx, node, "exporter", func(ctx context.Context, term *election.Term) error {
 //		return export(ctx, term.Token()) // ctx is canceled before another process leads
-//	}, election.Retry(30*time.Second))
+//	})
 //
 // election.Spread holds one such election for each of many keys, such as tenants, and divides the keys evenly among the
 // processes.
@@ -107,7 +107,7 @@
 // slower clock starts the same run. Package election runs a job in one process for each planned time, and reports the
 // runs that are missed:
 //
-//	err := election.Cron(ctx, node, "nightly report", election.Every(24*time.Hour), report, election.Drain(8*time.Second))
+//	err := election.Cron(ctx, node, "nightly report", election.Every(24*time.Hour), report)
 //
 // A program that has its own scheduler calls [Node.ClaimTime] before each run.
 //

@@ -32,14 +32,15 @@ const (
 //
 //  1. The server stops accepting requests, and the jobs' contexts are canceled. Requests and jobs in progress have 10 s
 //     to finish, and keep their locks meanwhile. Then the remaining connections are closed.
-//  2. The node shuts down: it releases its locks and transfers leadership, within 15 s. If its disk hangs, Serve
-//     returns an error at that point, and a later Node.Close waits for the disk.
+//  2. The node shuts down: it releases its locks and transfers leadership, within 15 s. A function that still runs
+//     keeps its lock: see Node.Shutdown. If the disk hangs, Serve returns an error at that point, and a later Node.Close
+//     waits for the disk.
 //
 // So the program needs up to 26 s between SIGTERM and SIGKILL. Serve returns nil after a clean shutdown. It also
 // shuts down if the server or a job fails, or if the node can never become ready, and then returns that error. A job
 // that returns nil has finished and causes no shutdown. server may be nil. Run a non-HTTP server as a job.
 //
-// So a job should retry the errors of its work, as election.Retry does. If it returns one, the same work usually fails
+// So a job should retry the errors of its work, as election.Run does. If it returns one, the same work usually fails
 // in the next process too, until too few are left for a quorum.
 //
 // A server with a TLSConfig serves TLS only, and the configuration must provide its certificate. Serve fails if it does not.

@@ -6,5 +6,5 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
 )
 
-// warn logs a problem with the configuration to slog.Default, because the node may not exist yet or may have no Logger.
+// warn logs a problem with the configuration to slog.Default, because the node may not exist yet.
 func warn(message string) { slog.Warn(message, logqueue.Library()) }

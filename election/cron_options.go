@@ -15,6 +15,8 @@ const defaultDrain = 8 * time.Second
 // Drain sets how much time a run that is in progress has to finish after the ctx of Cron has ended, as it does in a deploy.
 // The run keeps its lock meanwhile, and no further run is claimed. The loss of the lock still cancels the run at once.
 //
+// Node.Shutdown waits for the drain, within the time that it has for running work.
+//
 // Default: 8 s, which is the most that app.Serve has time for. 0 cancels the run together with ctx.
 func Drain(timeout time.Duration) Option { return func(c *config) { c.drain = &timeout } }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -84,6 +85,37 @@ func TestDrain(t *testing.T) {
 				require.Equal(t, []int{60}, j.planned())
 				require.Equal(t, c.fails, onlyJob(t, nodes[1]).Failed)
 				require.False(t, onlyJob(t, nodes[1]).Running)
+			})
+		})
+	}
+}
+
+// On SIGTERM, main calls Shutdown without waiting for Cron.
+func TestShutdownLetsARunDrain(t *testing.T) {
+	for name, c := range map[string]struct {
+		work, deadline time.Duration
+		fails          bool
+		returnsAt      int
+	}{
+		"the run finishes":        {work: 5 * time.Second, deadline: time.Minute, returnsAt: 65},
+		"the drain is over":       {work: time.Hour, deadline: time.Minute, fails: true, returnsAt: 70},
+		"Shutdown is out of time": {work: time.Hour, deadline: 4 * time.Second, fails: true, returnsAt: 64},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withJob(t, func(t *testing.T, _ *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
+				j.work = takes(c.work)
+				stop := j.start(eachMinute, nil, nodes[0])
+				advanceTo(62)
+				var stopping sync.WaitGroup
+				defer stopping.Wait()
+				stopping.Go(stop)
+				synctest.Wait()
+
+				ctx, cancel := context.WithTimeout(t.Context(), c.deadline)
+				defer cancel()
+				require.NoError(t, nodes[0].Shutdown(ctx))
+				require.WithinRange(t, time.Now(), second(c.returnsAt), second(c.returnsAt+1))
+				require.Equal(t, c.fails, !onlyJob(t, nodes[1]).LastSuccess.After(second(60)))
 			})
 		})
 	}

@@ -33,7 +33,9 @@ func (r *jobRunner) attempt(ctx context.Context, hold *quorumlock.Hold, guard *s
 	case r.planner.IsTooLate(a.Run, r.now()): // the claim has waited for the cluster, or the process was paused
 		err = cron.ErrTooLate
 	default:
-		err = guard.during(a, func() error { return r.run(ctx, hold, plan) })
+		draining, stop := r.withDrain(ctx, cron.Time(a.Run))
+		defer stop()
+		err = guard.during(draining, a, func() error { return r.run(draining, hold, plan) })
 	}
 	r.planner.Settle(a.Run)
 	if err != nil {
@@ -79,8 +81,8 @@ func (r *jobRunner) claimRetry(ctx context.Context, a cron.Attempt) (won bool, e
 	return won, err
 }
 
-// run calls the job for an attempt that was claimed.
-func (r *jobRunner) run(ctx context.Context, hold *quorumlock.Hold, plan *cron.Plan) error {
+// run calls the job for an attempt that was claimed. draining comes from withDrain.
+func (r *jobRunner) run(draining context.Context, hold *quorumlock.Hold, plan *cron.Plan) error {
 	if err := hold.Err(); err != nil {
 		return err
 	}
@@ -101,8 +103,6 @@ func (r *jobRunner) run(ctx context.Context, hold *quorumlock.Hold, plan *cron.P
 		}).Stop()
 	}
 
-	draining, stop := r.withDrain(ctx, planned)
-	defer stop()
 	jobCtx, cancel := hold.Context(draining)
 	defer cancel()
 	defer impl(r.node).TrackFunction(hold, 0 /* the default grace */)()

@@ -147,7 +147,7 @@ func (r *jobRunner) withLock(ctx context.Context) error {
 
 	plan, err := r.awaitTurn(holdCtx)
 	if err == nil {
-		err = guard.begin(r, hold)
+		err = guard.begin(ctx, r, hold)
 	}
 	if err == nil {
 		result, err = r.attempt(ctx, hold, guard, &plan)

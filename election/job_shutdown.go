@@ -11,23 +11,29 @@ import (
 var errInterrupted = errors.New("its node was shut down before Cron had returned")
 
 // A shutdownGuard keeps Shutdown from freeing a job's lock while an attempt has no outcome, which the next holder would
-// take for a death. Shutdown waits for a claim or an outcome that is being written. It does not wait for the job's
-// function, but records that attempt as failed.
+// take for a death. Shutdown waits for a claim or an outcome that is being written. It also lets a run drain if the
+// ctx of Cron has ended. It records any other attempt as failed, and Shutdown then cancels the job's function.
 type shutdownGuard struct {
+	began   chan struct{}     // closed once drained is set
+	drained <-chan struct{}   // closed when the attempt's time to drain is over, or the attempt is
 	running chan cron.Attempt // has the attempt while the job's function runs; whoever takes it decides the outcome
 	done    chan struct{}
 	remove  func()
 }
 
 func newShutdownGuard() *shutdownGuard {
-	return &shutdownGuard{running: make(chan cron.Attempt, 1), done: make(chan struct{}), remove: func() {}}
+	return &shutdownGuard{began: make(chan struct{}), running: make(chan cron.Attempt, 1), done: make(chan struct{}), remove: func() {}}
 }
 
 // begin must precede the claim. It returns ErrClosed if Shutdown has begun, so that no further attempt is claimed.
-func (g *shutdownGuard) begin(r *jobRunner, hold *quorumlock.Hold) error {
-	remove, err := impl(r.node).SessionManager().BeforeShutdown(func(ctx context.Context) {
+func (g *shutdownGuard) begin(cronCtx context.Context, r *jobRunner, hold *quorumlock.Hold) error {
+	m := impl(r.node).SessionManager()
+	remove, err := m.BeforeShutdown(func(ctx context.Context) {
 		ctx, cancel := hold.Context(ctx)
 		defer cancel()
+		if cronCtx.Err() != nil {
+			g.awaitDrain(ctx, m.WorkDeadline())
+		}
 		select {
 		case a := <-g.running:
 			r.recordInterruption(ctx, a)
@@ -41,8 +47,26 @@ func (g *shutdownGuard) begin(r *jobRunner, hold *quorumlock.Hold) error {
 	return err
 }
 
+// awaitDrain waits until the attempt has finished or its drain is over, or until Shutdown has no more time for work.
+func (g *shutdownGuard) awaitDrain(ctx context.Context, outOfTime <-chan struct{}) {
+	select {
+	case <-g.began:
+	case <-g.done:
+		return
+	case <-ctx.Done():
+		return
+	}
+	select {
+	case <-g.drained:
+	case <-outOfTime:
+	case <-ctx.Done():
+	}
+}
+
 // during calls the job's function through call. An attempt that Shutdown has recorded as failed must not succeed too.
-func (g *shutdownGuard) during(a cron.Attempt, call func() error) error {
+func (g *shutdownGuard) during(draining context.Context, a cron.Attempt, call func() error) error {
+	g.drained = draining.Done()
+	close(g.began)
 	g.running <- a
 	err := call()
 	select {

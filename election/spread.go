@@ -64,7 +64,7 @@ func Spread(ctx context.Context, node *quorumlock.Node, prefix string,
 	if err := errors.Join(check.Context(ctx), spread.CheckPrefix(prefix), c.checkForSpread()); err != nil {
 		return err
 	}
-	log := logqueue.New(cmp.Or(c.log, impl(node).ReportLogger()))
+	log := logqueue.New(cmp.Or(c.log, impl(node).Logger()))
 	c.log = log.With("spread", prefix)
 	defer logqueue.Flush(c.log, logFlushTimeout)
 	stats := impl(node).SpreadStats()

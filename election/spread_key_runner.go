@@ -102,7 +102,8 @@ func (r *keyRunner) clearFailure() { r.set.clearFailure(r.Key) }
 func (r *keyRunner) reportRefusal(err error) {
 	switch {
 	case r.ctx.Err() != nil, r.session.Err() != nil:
-	case errors.Is(err, quorumlock.ErrHeld), errors.Is(err, quorumlock.ErrQueueFull), errors.Is(err, quorumlock.ErrBusy):
+	case errors.Is(err, quorumlock.ErrHeld), errors.Is(err, quorumlock.ErrQueueFull), errors.Is(err, quorumlock.ErrBusy),
+		errors.Is(err, quorumlock.ErrNoQuorum): // the node reports an outage once, and not for each key
 		r.pause(pauseAfterRace)
 	default:
 		r.set.log.Warn("cannot take a key", "key", r.Key, "err", err)

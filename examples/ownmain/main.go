@@ -39,7 +39,6 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	opts.Logger = slog.Default()
 	node, err := quorumlock.Open(opts) // does not wait for the other instances
 	if err != nil {
 		log.Fatal(err)
@@ -79,7 +78,6 @@ func serve(ctx context.Context, node *quorumlock.Node, listener net.Listener) er
 	})
 	err := group.Wait()
 
-	// The node stops last, because Shutdown cancels any work that still runs under a lock.
 	shutdownCtx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
 	defer cancel()
 	return errors.Join(err, node.Shutdown(shutdownCtx))

@@ -45,8 +45,7 @@ func payouts(ctx context.Context, node *quorumlock.Node, db *sql.DB, schedule el
 	err := election.Cron(ctx, node, "payout", schedule, payout,
 		election.AtLeastOnce(),
 		election.StartingDeadline(12*time.Hour), // the provider remembers a key for 24 hours
-		election.MaxAttempts(100),
-		election.Drain(8*time.Second))
+		election.MaxAttempts(100))
 	return err
 }
 

@@ -157,5 +157,5 @@ func (s *service) remind(ctx context.Context) error {
 	return election.Cron(ctx, s.node, "reminders", election.Every(time.Minute), func(_ context.Context, planned time.Time, _ fencing.Token) error {
 		slog.Info("sending reminders", "planned", planned)
 		return nil
-	}, election.Drain(8*time.Second))
+	})
 }

@@ -14,7 +14,7 @@ func (n *Node) JobLogger(job string) *slog.Logger {
 	if check.Name(job) != nil { // the name may be huge
 		job = check.Quote(job)
 	}
-	return n.ReportLogger().With("job", job)
+	return n.Logger().With("job", job)
 }
 
 // ReportSkipped counts runs that no process will make up, and writes them to the job's log.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/holdctx"
@@ -93,8 +94,9 @@ const minTimeForWork = 200 * time.Millisecond
 
 // A timeForWork limits how long a clean stop waits for the holds in use.
 type timeForWork struct {
-	ctx         context.Context // the wait ends with it
-	earliestEnd time.Time       // but not before this time
+	ctx context.Context // the wait ends with it
+	// earliestEnd may prolong the wait. It is set by the first wait, so that it counts from the cancellation of the work.
+	earliestEnd func() time.Time
 }
 
 // newTimeForWork gives the work half of the time until the caller's deadline, since the stop needs the rest. Without a
@@ -105,7 +107,7 @@ func (m *Manager) newTimeForWork(ctx context.Context, ttl time.Duration) (*timeF
 		limit = time.Until(deadline) / 2
 	}
 	ctx, cancel := m.Clock.WithTimeout(ctx, limit)
-	return &timeForWork{ctx: ctx, earliestEnd: m.Clock.Now().Add(minTimeForWork)}, cancel
+	return &timeForWork{ctx, sync.OnceValue(func() time.Time { return m.Clock.Now().Add(minTimeForWork) })}, cancel
 }
 
 // BeginStop must precede the Shutdown or Detach of the manager's node, and gets the context of that call. It sets one
@@ -117,6 +119,10 @@ func (m *Manager) BeginStop(ctx context.Context) (end func()) {
 	return cancel
 }
 
+// WorkDeadline returns a channel that is closed when the time that BeginStop has set is over. It is for the hooks of
+// BeforeShutdown.
+func (m *Manager) WorkDeadline() <-chan struct{} { return m.timeForWork.Load().ctx.Done() }
+
 // isOfNode reports whether s belongs to the node of this manager of the strict tier.
 func (m *Manager) isOfNode(s *Session) bool { return s.manager.strictManager() == m }
 
@@ -126,8 +132,10 @@ func (m *Manager) strictManager() *Manager { return cmp.Or(m.strict, m) }
 // awaitWorkAtStop is awaitWork within the time that BeginStop has set. A node that takes no locks for the program stops
 // without BeginStop, and has nothing to wait for.
 func (s *Session) awaitWorkAtStop(ctx context.Context) error {
-	limit := s.manager.strictManager().timeForWork.Load()
-	return s.awaitWork(ctx, cmp.Or(limit, &timeForWork{ctx: ctx}))
+	if limit := s.manager.strictManager().timeForWork.Load(); limit != nil {
+		return s.awaitWork(ctx, limit)
+	}
+	return nil
 }
 
 // awaitWork waits until no hold of a closed session is in use. It returns an error if the time runs out, or ctx ends.
@@ -139,11 +147,12 @@ func (s *Session) awaitWork(ctx context.Context, limit *timeForWork) error {
 	if d == nil {
 		return nil
 	}
+	earliestEnd := limit.earliestEnd()
 	select {
 	case <-d.over:
 	case <-ctx.Done():
 	case <-limit.ctx.Done():
-		m.Sleep(max(m.Clock.Until(limit.earliestEnd), 0), d.over, ctx.Done())
+		m.Sleep(max(m.Clock.Until(earliestEnd), 0), d.over, ctx.Done())
 	}
 	m.Mu.Lock()
 	defer m.Mu.Unlock()

@@ -18,7 +18,7 @@ import (
 func underBothLocks(ctx context.Context, node *quorumlock.Node, db *sql.DB, fence *sqlfence.Fence, name string, key int, write func(context.Context, *sql.Tx) error) error {
 	return node.Do(ctx, name, func(ctx context.Context, token fencing.Token) error {
 		return fence.Transact(ctx, db, nil, func(tx *sql.Tx) error {
-			if err := fence.Admit(ctx, tx, name, token); err != nil { // first, so that IdleTimeout covers both locks
+			if err := fence.Admit(ctx, tx, name, token); err != nil { // first, so that the idle timeout covers both locks
 				return err
 			}
 			if _, err := tx.ExecContext(ctx, "SELECT pg_advisory_xact_lock($1)", key); err != nil { // remove in rollout 3

@@ -13,6 +13,9 @@ import (
 // ErrNotLeading is returned to a replica that does not lead.
 var ErrNotLeading = errors.New("another replica leads, or none")
 
+// retryDelay is the pause after an acquire that has failed.
+const retryDelay = 100 * time.Millisecond
+
 // hold is the subset of *quorumlock.Hold that a Leader uses.
 type hold interface {
 	Err() error
@@ -40,7 +43,7 @@ type Leader struct {
 // the leader.
 func Lead(node *quorumlock.Node, name string, onElected func()) *Leader {
 	l := &Leader{
-		name: name, onElected: onElected, retryDelay: 100 * time.Millisecond, done: make(chan struct{}),
+		name: name, onElected: onElected, retryDelay: retryDelay, done: make(chan struct{}),
 		acquire: func(ctx context.Context) (hold, error) {
 			h, err := node.Acquire(ctx, name)
 			if err != nil {

@@ -54,7 +54,17 @@ func singletonLock(job string) string {
 func (s *Singleton) TryBegin(ctx context.Context) (end func(context.Context) error, err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	return s.watchHold(s.node.TryAcquire(ctx, s.lock))
+	for {
+		hold, err := s.node.TryAcquire(ctx, s.lock)
+		if !errors.Is(err, quorumlock.ErrNoQuorum) || ctx.Err() != nil {
+			return s.watchHold(hold, err)
+		}
+		// The run is claimed, so no other process makes it up. It is worth waiting for the end of an outage.
+		select {
+		case <-time.After(retryDelay):
+		case <-ctx.Done():
+		}
+	}
 }
 
 // Begin is like TryBegin, but waits for the other runs until ctx ends.

@@ -203,6 +203,17 @@ func TestOutageBeforeTheSingletonLockIsASkip(t *testing.T) {
 	})
 }
 
+// TryAcquire gives up in an outage, but the run is already claimed.
+func TestSingletonWaitsForTheEndOfAnOutage(t *testing.T) {
+	withService(t, func(t *testing.T, s *service) {
+		s.Isolate(1)
+		time.AfterFunc(10*time.Second, s.Heal)
+		end, err := NewSingleton(s.Node(1), "job", time.Minute, nil).TryBegin(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, end(t.Context()))
+	})
+}
+
 func TestOutageThatEndsLateInTheNextClaimIsASkip(t *testing.T) {
 	testenv.SkipSlow(t)
 	withService(t, func(t *testing.T, s *service) {

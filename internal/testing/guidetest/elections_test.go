@@ -65,7 +65,7 @@ func TestSpreadRunsEachTenantOnce(t *testing.T) {
 func every(ctx context.Context, node *quorumlock.Node, interval time.Duration, report func(context.Context, time.Time, fencing.Token) error) error {
 	err := election.Cron(ctx, node, "report", election.Every(interval), func(ctx context.Context, planned time.Time, token fencing.Token) error {
 		return report(ctx, planned, token) // ctx is canceled if the job's lock is lost, or 8 s after SIGTERM
-	}, election.Drain(8*time.Second))
+	})
 	return err
 }
 

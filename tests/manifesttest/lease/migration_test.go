@@ -62,7 +62,7 @@ func runVersion(ctx context.Context, version int, config leaderelection.LeaderEl
 			wait, cancel := context.WithTimeout(ctx, 2*config.LeaseDuration) // then let another pod try to reach the API server
 			defer cancel()
 			return underLease(wait, config, func() error { return export(ctx, term) })
-		}, election.Retry(config.LeaseDuration), election.PreferNewest(), election.Logger(slog.Default()))
+		}, election.Retry(config.LeaseDuration), election.PreferNewest())
 	default:
 		return election.Run(ctx, node, "exporter", export)
 	}
