@@ -64,7 +64,7 @@ bool founder_still_follows; /* a founder that has followed another cluster since
 bool never_runs_twice;      /* a directory that comes back does not serve, except with a proof: see resumption.pml */
 
 /* Assumptions. */
-bool list_keeps_voters; /* the list drops no running voter that it has named */
+bool list_keeps_voters; /* the list drops no running voter that it has named; dropping.pml does without this */
 bool lists_meet;        /* there are no two groups with a list each */
 bool answer_is_younger; /* an instance gets no answer that names its predecessor at the address */
 
