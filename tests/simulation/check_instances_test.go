@@ -3,6 +3,7 @@ package simulation
 import (
 	"slices"
 	"strings"
+	"time"
 )
 
 // instanceChecks are the guarantees of identical instances. The other checks need the log of one cluster, or its fixed replicas.
@@ -94,8 +95,18 @@ func (k *checker) promisesToSurvivors() {
 // instancesRecover: whenever nothing happens for long enough, all instances are healthy in one cluster.
 func (k *checker) instancesRecover() {
 	for _, p := range k.Polls {
-		if due := k.calmFor(nil, p.From, k.Plan.instancesRecoveryTime()); p.Problem != "" && p.To > due {
+		if due := k.calmFor(nil, p.From, k.Plan.instancesRecoveryTime()+k.waitForDropped(p.From, p.To)); p.Problem != "" && p.To > due {
 			k.report("not healthy from %v to %v, which was due at %v: %s", p.From, p.To, due, p.Problem)
 		}
 	}
+}
+
+// waitForDropped returns for how long a founding in a span may have waited for pods that had left the list. It returns 0
+// if there was no such founding.
+func (k *checker) waitForDropped(from, to moment) time.Duration {
+	followsDrop := func(at moment) bool { return from <= at && at <= to && len(k.Drops) > 0 && k.Drops[0] < at }
+	if slices.ContainsFunc(k.Foundings, followsDrop) {
+		return k.Plan.atMost(stopTime)
+	}
+	return 0
 }

@@ -34,13 +34,15 @@ func (k *checker) lastUpset(until moment) (last moment) {
 
 // healthyMajorityLocks: while most listed pods are healthy and nothing else happens, locks work soon, and keep working.
 // A bootstrap needs a response from every listed pod. So locks are due once all have responded together with a fresh
-// list, or once they have worked for long enough that the healthy pods could take the votes.
+// list, or once they have worked for long enough that the healthy pods could take the votes. If pods have left the
+// list, a pod in a crash loop may see that only at the first such meeting, and its wait for them begins then.
 func (k *checker) healthyMajorityLocks() {
 	var calmSince, lag moment
 	if k.Plan.has(laggingLists) {
 		lag = maxAnswerAge
 	}
 	due, gatheredSince, workingSince, failingSince := never, never, never, never
+	firstGatheredAt := never
 	for _, t := range k.Trials {
 		upset := k.lastUpset(t.To)
 		if 2*t.Healthy <= t.Listed {
@@ -49,6 +51,7 @@ func (k *checker) healthyMajorityLocks() {
 		if upset > calmSince {
 			calmSince = upset
 			due, gatheredSince, workingSince = never, never, never
+			firstGatheredAt = never
 		}
 		if t.From < calmSince+lag { // the list may still be wrong
 			continue
@@ -58,7 +61,8 @@ func (k *checker) healthyMajorityLocks() {
 		gatheredSince = since(gatheredSince, t.From, t.AllRespond && isListFresh)
 		workingSince = since(workingSince, t.From, t.Err == "")
 		failingSince = since(failingSince, t.From, t.Err != "")
-		if t.To-gatheredSince >= gatheringTime {
+		firstGatheredAt = min(firstGatheredAt, gatheredSince)
+		if t.To-gatheredSince >= gatheringTime && t.To-firstGatheredAt >= gatheringTime+k.waitForDropped(calmSince, never) {
 			afterGrace := t.To + k.Plan.atMost(k.Plan.TTL)
 			due = min(due, max(afterGrace, calmSince+k.Plan.instancesRecoveryTime()))
 		}

@@ -45,7 +45,7 @@
 //
 //   - Healthy pods get no free lock for over 10 s. Most listed pods are healthy, and locks have worked for 5 s.
 //     Otherwise, all listed pods must first have responded together for 12 s with a fresh list, and the time for a
-//     bootstrap must have passed.
+//     bootstrap must have passed. That time is 65 s longer once a pod has left the list.
 //   - The health is ok for over a minute. The instances that have run for a minute would allow more voters than the
 //     cluster has.
 //
@@ -66,6 +66,10 @@
 // TestInstancesOnAFaultyNetwork plays four faults (instances_network_test.go), one in each run: a list that begins as
 // loopback, a restart in a partition with a cached list, a long outage of the whole network, and new addresses for
 // running pods. None may start a second cluster, or replace a cluster whose majority has survived.
+//
+// TestInstancesOnADeletedNode cuts a quorum off, and drops its pods from the list while they run
+// (instances_deleted_node_test.go). The drop comes before, with or after the partition. The lookups of those pods work,
+// fail or hang, at once or when a cache expires. No lock may have two holders, and the survivors must recover.
 //
 // TestInstancesChangeTheirCredentials plays each update (instances_auth_test.go) that turns a secret on, rotates it or
 // turns it off, with a majority lost halfway. It also deploys wrong secrets, which must pass no probe and start no

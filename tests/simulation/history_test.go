@@ -34,6 +34,7 @@ type History struct {
 	Runs       []*Run     `json:",omitempty"`
 	Polls      []*Poll    `json:",omitempty"`
 	Foundings  []moment   `json:",omitempty"`
+	Drops      []moment   `json:",omitempty"` // when addresses left the list
 	Trials     []Trial    `json:",omitempty"`
 	Shortfalls []*Poll    `json:",omitempty"` // in which the health was ok with too few voters
 	Goals      []*Goal    `json:",omitempty"`

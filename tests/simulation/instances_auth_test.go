@@ -145,7 +145,7 @@ func (w *fleet) crashMajority(d dice, pods []*pod) {
 
 func (w *fleet) awaitHealth(when string) {
 	pause(w.ctx, detectionTime*w.Election)
-	if !w.await(w.instancesRecoveryTime(), func() bool { return w.healthProblem() == "" }) {
+	if !w.await(w.instancesRecoveryTime()+stopTime, func() bool { return w.healthProblem() == "" }) {
 		w.surprise("not healthy %s: %s", when, w.healthProblem())
 	}
 }

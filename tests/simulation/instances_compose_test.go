@@ -21,7 +21,7 @@ func TestStaysListedOnTheListOfCompose(t *testing.T) {
 	testenv.SkipSlow(t)
 	play := func(features ...feature) *History {
 		d := newDice(testenv.Seed(t), "plan of Compose")
-		p := &Plan{Seed: testenv.Seed(t), Replicas: 2, Groups: 1, Election: time.Second, TTL: 10 * time.Second, Span: 90 * time.Second,
+		p := &Plan{Seed: testenv.Seed(t), Replicas: 2, Groups: 1, Election: time.Second, TTL: 10 * time.Second, Span: 90*time.Second + stopTime,
 			Features: append(features, discovery, strictTier, longHolds, staysListed, composeRestart)}
 		p.chooseNames(d)
 		p.Events = []Event{{Kind: composeRestart, At: 35 * time.Second, Seed: d.Uint64()}}
@@ -38,7 +38,7 @@ func (w *fleet) restartAsInCompose(d dice, pods []*pod) {
 	other := without(pods, voter)[0]
 	w.stopInstance(d, voter, byCrash)
 	w.note(func() { w.setPods([]*pod{other}) })
-	pause(w.ctx, 2*w.TTL)
+	pause(w.ctx, stopTime+2*w.TTL)
 
 	if !w.has(sameNamespace) {
 		voter.netNamespace++

@@ -9,13 +9,14 @@ import (
 
 // The goals of a Deployment, which docs/PERFORMANCE.md gives for users.
 const (
-	quickRestart = 2 * time.Second   // a standby that restarts within it causes no pause
-	shortGap     = 7 * time.Second   // an only pod that restarts within it keeps its cluster
-	resumeTime   = 3 * time.Second   // from the restart of a pod until the locks that needed it are back
-	handoverTime = time.Second       // of the singleton, when its pod shuts down
-	failoverTime = 10 * time.Second  // of the singleton, when its node dies
-	electionTime = 5 * time.Second   // for which the loss of a minority of the voters may delay a call
-	foundingTime = 150 * time.Second // after a lost majority, while the list keeps changing
+	quickRestart = 2 * time.Second  // a standby that restarts within it causes no pause
+	shortGap     = 7 * time.Second  // an only pod that restarts within it keeps its cluster
+	resumeTime   = 3 * time.Second  // from the restart of a pod until the locks that needed it are back
+	handoverTime = time.Second      // of the singleton, when its pod shuts down
+	failoverTime = 10 * time.Second // of the singleton, when its node dies
+	electionTime = 5 * time.Second  // for which the loss of a minority of the voters may delay a call
+
+	foundingTime = 150*time.Second + stopTime // after a lost majority, while the list keeps changing
 )
 
 // playDeployment plays the events one after the other. Each begins and ends with a complete rollout.

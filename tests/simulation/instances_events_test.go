@@ -81,6 +81,8 @@ func (w *fleet) happen(e Event) {
 		w.misleadPods(e, d, pick(d, some, some, pods))
 	case forcedDelete:
 		w.deleteByForce(d, pods)
+	case deletedNode:
+		w.deleteNode(e, d, pods)
 	case secondDeployment:
 		w.swapAddresses(e, d)
 	case skewedClock:

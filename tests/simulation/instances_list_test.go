@@ -46,6 +46,9 @@ const (
 // setPods changes the pods, and the list with them. The world's mutex is held.
 func (w *fleet) setPods(pods []*pod) {
 	listed, _ := split(pods, func(p *pod) bool { return p.publishedAt != 0 })
+	if len(without(w.listings[len(w.listings)-1].pods, listed...)) > 0 {
+		w.history.Drops = append(w.history.Drops, w.now())
+	}
 	w.pods = pods
 	w.listings = append(w.listings, listing{w.now(), listed})
 }

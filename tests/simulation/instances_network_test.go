@@ -95,7 +95,10 @@ func (w *fleet) changeAddresses(d dice, pods []*pod) {
 		inParallel(d, moving, func(d dice, p *pod) {
 			address := netip.AddrPortFrom(p.host.Renumber(), 7000).String()
 			pause(w.ctx, d.upTo(5*time.Second))
-			w.note(func() { p.address = address })
+			w.note(func() {
+				p.address = address
+				w.history.Drops = append(w.history.Drops, w.now())
+			})
 		})
 		pause(w.ctx, 2*w.TTL)
 	}

@@ -62,7 +62,7 @@ const lastShutdown feature = "last shutdown"
 const misledFounding feature = "misled founding"
 
 var instanceFaults = slices.Concat([]feature{crashSome, crashVoters, crashAll, strandHolder, growThenCut, cut, freeze, wrongList, forcedDelete, secondDeployment, skewedClock, failingDisk}, restartFaults, networkFaults,
-	illnesses, []feature{composeRestart, slowDisks, faultInInvitation, faultAfterChange})
+	illnesses, []feature{composeRestart, deletedNode, slowDisks, faultInInvitation, faultAfterChange})
 
 var instanceOdds = []featureOdds{
 	{discovery, 1, 0}, {strictTier, .9, 0}, {fastTier, .7, 0}, {longHolds, .8, 0}, {ownSessions, .7, 0}, {groups, .15, 0}, {clockRates, .3, 0},
@@ -89,6 +89,8 @@ const (
 	maxInstances = 9
 	// maxAnswerAge is how far an answer of Discover may lag.
 	maxAnswerAge = 30 * time.Second
+	// stopTime is how long a founding waits for the pods that have left the list.
+	stopTime = 65 * time.Second
 )
 
 // newInstancesPlan keeps the default timeouts, since the age of an answer and the grace period do not shrink with them.
@@ -133,6 +135,9 @@ func newInstancesPlan(seed uint64) *Plan {
 		if kind == wrongList || kind == forcedDelete || kind == skewedClock || kind == unlistedGap { // callers meet the founding that it leads to
 			p.Span = max(p.Span, e.At+e.For+maxAnswerAge)
 		}
+		if kind == wrongList || kind == unlistedGap {
+			p.Span = max(p.Span, e.At+e.For+e.waitForDropped()+maxAnswerAge)
+		}
 		p.Events, p.Span = append(p.Events, e), max(p.Span, e.At+e.For)
 		if onlyRestarts && d.chance(.7) {
 			next += 4 * p.TTL
@@ -143,8 +148,14 @@ func newInstancesPlan(seed uint64) *Plan {
 	return p
 }
 
+// waitForDropped returns by how much an event that takes pods out of the list is prolonged. Half of them last until the
+// instances that remember those pods may found a cluster.
+func (e Event) waitForDropped() time.Duration {
+	return pick(newDice(e.Seed, "wait for dropped pods"), 0, stopTime)
+}
+
 // instancesRecoveryTime bounds how long undisturbed instances take to be healthy. At worst they wait 30 s for a voter that
-// may be running, and then found a cluster.
+// may be running, and then found a cluster. If pods have left the list, that founding may take stopTime longer.
 func (p *Plan) instancesRecoveryTime() time.Duration {
 	if p.has(laggingLists) {
 		return time.Minute + maxAnswerAge

@@ -22,7 +22,7 @@ func (w *fleet) restartPods(e Event, d dice, pods []*pod) {
 	case unlistedGap:
 		each(crash)
 		duringGrace := 4*w.Election + d.upTo(3*w.Election) // of a cluster that the others found at once
-		defer w.unlistFor(d, lost, pick(d, gap, duringGrace))()
+		defer w.unlistFor(d, lost, e.waitForDropped()+pick(d, gap, duringGrace))()
 	case otherDirectory:
 		each(func(d dice, p *pod) {
 			crash(d, p)

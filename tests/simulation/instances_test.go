@@ -107,7 +107,7 @@ func playInstances(t *testing.T, p *Plan) *History {
 		}
 		w.busy.Wait()
 		pause(w.ctx, detectionTime*p.Election)
-		for end := w.now() + p.instancesRecoveryTime() + 2*p.Election; w.healthProblem() != "" && w.now() < end; {
+		for end := w.now() + p.instancesRecoveryTime() + p.atMost(stopTime) + 2*p.Election; w.healthProblem() != "" && w.now() < end; {
 			pause(w.ctx, p.Election)
 		}
 		w.awaitBalance()

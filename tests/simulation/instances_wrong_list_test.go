@@ -16,7 +16,7 @@ func (w *fleet) misleadPods(e Event, d dice, side []*pod) {
 	if d.chance(.2) {
 		defer w.spoilList(&listTrouble{how: listFails, pods: side})()
 	}
-	switch span := e.For + pick(d, 0, maxAnswerAge); d.IntN(3) {
+	switch span := e.For + e.waitForDropped() + pick(d, 0, maxAnswerAge); d.IntN(3) {
 	case 0:
 		w.cutOff(d, side, span)
 	case 1:

@@ -29,7 +29,7 @@ func main() {
 	span := flag.Duration("for", time.Minute, "how long")
 	seed := flag.Uint64("seed", uint64(time.Now().UnixNano())>>20<<20, "the first seed")
 	jobs := flag.Int("jobs", runtime.NumCPU(), "processes beside each other")
-	of := flag.String("of", "simulation", "what is played: simulation, real, instances, setback, or the name of another test of internal/testing/clustertest that plays seeds")
+	of := flag.String("of", "simulation", "what is played: simulation, real, instances, setback, or the name of a test that plays seeds: TestInstances... of tests/simulation, or one of internal/testing/clustertest")
 	flag.Parse()
 	test, ok := map[string]string{"simulation": "TestSimulation", "real": "TestRealReplicas", "instances": "TestInstances", "setback": "TestSetBackAtRandom"}[*of]
 	if strings.HasPrefix(*of, "Test") {
@@ -78,7 +78,7 @@ func soak(ctx context.Context, test string, span time.Duration, seed uint64, job
 	defer os.RemoveAll(dir)
 	binary := filepath.Join(dir, "quorumlock.test")
 	pkg := "github.com/quorumlock/quorumlock/internal/testing/clustertest"
-	if test == "TestSimulation" || test == "TestRealReplicas" || test == "TestInstances" {
+	if test == "TestSimulation" || test == "TestRealReplicas" || strings.HasPrefix(test, "TestInstances") {
 		pkg = "github.com/quorumlock/quorumlock/tests/simulation"
 	}
 	build := exec.CommandContext(ctx, "go", "test", "-c", "-o", binary, pkg)
