@@ -108,6 +108,7 @@ func TestPagesOfSurvivorsInAGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := namedInstances(t, 4)
 		c.Kill(c.Voters()[:2]...)
+		time.Sleep(time.Minute) // most of the wait for those voters to stop
 		for _, n := range c.Running() {
 			n.AwaitSummary(quorumlock.HealthStarting, "grants no locks")
 			h, start := New(n.Node, Options{}), time.Now()

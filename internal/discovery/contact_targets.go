@@ -21,6 +21,7 @@ func (cs *contacts) targetsLocked() (targets []string) {
 	if !hasLeader || !s.IsEstablished() { // an unlisted instance that still answers shows that the list is incomplete
 		targets = append(s.Sightings.Addresses(), cs.delistedLocked()...)
 	}
+	targets = append(targets, rules.IsolationTargets(s, cs.now())...)
 	switch {
 	case s.Pause.ResumedAt != 0:
 		return slices.Concat(targets, s.Sightings.Addresses(), listed)

@@ -89,6 +89,9 @@ func (in *Instance) withReport(m exchange.Message, address string) exchange.Mess
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	m.Report = in.reportLocked()
+	if m.Report.Replica != nil && in.isLastVoterLocked() { // makes the report a goodbye; its own plan would remove a drained voter
+		m.Report.Replica.Drained = true
+	}
 	m.ListsYou = in.state.List.Has(address)
 	m.Stalled = in.rollout.stalled
 	if p := in.state.Peers[address]; p != nil && p.Report != nil {

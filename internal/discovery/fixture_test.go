@@ -91,6 +91,7 @@ func (f *fixture) open(n int, options ...func(*Config)) *testInstance {
 	in.Instance, err = New(cfg)
 	require.NoError(f.t, err)
 	in.serveUntil(math.MaxInt64) // no loop extends it
+	in.state.Times.StopTime = 0  // that wait would hide a mistake in the other rules of a founding
 	f.t.Cleanup(func() { require.NoError(f.t, in.Close()) })
 	return in
 }

@@ -93,6 +93,7 @@ func (a *ownAddress) find(listed []string) addressChange {
 	isListed := slices.Contains(listed, address)
 	hasLostIP := a.state.HasLostIP
 	a.moving = a.moving && !isListed
+	a.state.IsRelisted = a.state.IsRelisted && !isListed && !hasLostIP
 	a.mu.Unlock()
 	switch {
 	case address == "":
@@ -194,6 +195,7 @@ func (a *ownAddress) moveNow(addresses []string) addressChange {
 func (a *ownAddress) moveAfterHandover(address string, alternatives []string) addressChange {
 	a.mu.Lock()
 	hostsReplica := a.state.Replica() != nil
+	a.state.IsRelisted = len(alternatives) > 0
 	// A voter first hands over its vote, which one odd answer must not cause.
 	staysUnlisted := !a.state.List.Has(address) && a.state.List.Settled(timing.MaxAnswerAge)
 	a.moving = len(alternatives) > 0 && hostsReplica && staysUnlisted

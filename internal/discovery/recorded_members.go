@@ -1,6 +1,8 @@
 package discovery
 
 import (
+	"maps"
+
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/discovery/record"
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
@@ -40,4 +42,5 @@ func (in *Instance) loadKnownMembers(address string) {
 	for _, m := range members {
 		in.state.Sightings.AddRecorded(m)
 	}
+	maps.Copy(in.state.MissingSince, rules.RecordedWaits(r, elapsed, uptime))
 }

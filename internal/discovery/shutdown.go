@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
 
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -14,6 +17,7 @@ import (
 // instance.
 func (in *Instance) Shutdown(ctx context.Context) error {
 	err := in.handOverVote(ctx)
+	in.sayGoodbye(ctx)
 	recorded := make(chan struct{})
 	in.Go(func() { // recordLoop may not have seen that the instance leaves
 		defer close(recorded)
@@ -36,6 +40,31 @@ func (in *Instance) Shutdown(ctx context.Context) error {
 		return errs.WithContext(errors.New("quorumlock: the hosted replica is still stopping: its disk may be stalled"), ctx.Err())
 	}
 }
+
+// sayGoodbye sends a last report to the listed instances unless the cluster goes on. Their next founding then need
+// not wait for this instance to stop.
+func (in *Instance) sayGoodbye(ctx context.Context) {
+	in.mu.Lock()
+	var addresses []string
+	clusterGoesOn := in.state.IsEstablished() && in.hasLeaderLocked() && !in.isLastVoterLocked()
+	if in.state.Address() != "" && !clusterGoesOn {
+		addresses = slices.DeleteFunc(slices.Clone(in.state.List.Addresses), func(address string) bool {
+			return address == in.state.Address() || in.state.PeerOrZero(address).Err != nil
+		})
+	}
+	in.mu.Unlock()
+
+	ctx, cancel := in.Clock.WithTimeout(ctx, in.times.Response)
+	defer cancel()
+	var calls sync.WaitGroup
+	for _, address := range addresses {
+		calls.Go(func() { _, _ = in.contacts.call(ctx, address, exchange.Message{}) }) // without it, that instance only waits longer
+	}
+	calls.Wait()
+}
+
+// isLastVoterLocked reports whether the hosted replica is about to stop without a successor.
+func (in *Instance) isLastVoterLocked() bool { return in.hosted != nil && in.hosted.isLast }
 
 // Hurry is called when Shutdown has less than a second left. After timing.HurryDelay, it tells the leader to stop
 // waiting for a better substitute.

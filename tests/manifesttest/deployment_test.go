@@ -288,7 +288,7 @@ func (d *deployment) loseMajority(victims []core.Pod) (stale time.Duration) {
 		next, running = d.history().running()
 		return running && next.start.After(lost)
 	})
-	d.Logf("the list changed %.1f s after the loss, and locks returned %.1f s after that (goal: 30 s)",
+	d.Logf("the list changed %.1f s after the loss, and locks returned %.1f s after that (goal: 95 s)",
 		unlisted.Sub(lost).Seconds(), next.start.Sub(unlisted).Seconds())
 	return unlisted.Sub(lost)
 }

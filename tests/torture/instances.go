@@ -25,6 +25,8 @@ const (
 	maxInstances = 200
 	// maxAnswerAge is for how long the manual lets Discover cache its list.
 	maxAnswerAge = 30 * time.Second
+	// stopTime is how long a bootstrap waits for the instances that have left the list, once no cache can explain that.
+	stopTime = 65 * time.Second
 )
 
 // size is how many workers run between two faults.

@@ -144,7 +144,7 @@ func (d *director) harm(ctx context.Context, f fault) error {
 	mended := d.now()
 	limit := recoverLimit
 	if d.mayFound {
-		limit += time.Duration(max(d.bootstrapDelayedUntil-mended, 0))
+		limit += time.Duration(max(d.bootstrapDelayedUntil-mended, 0)) + stopTime
 	}
 	if d.until(ctx, limit, func() bool { return d.granted(mended) == d.size() }) {
 		r.recovered = append(r.recovered, time.Duration(d.now()-mended))

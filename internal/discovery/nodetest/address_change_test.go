@@ -168,7 +168,7 @@ func TestMovedVotersCountAsNew(t *testing.T) {
 		renumber(d.Nodes[2])
 		listOnly(d, stayed)
 		time.Sleep(35 * time.Second)
-		stayed.RequireLocks(time.Minute)
+		stayed.RequireLocks(stopTime + time.Minute)
 
 		heal()
 		cachedAt := time.Now()

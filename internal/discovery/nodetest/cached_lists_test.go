@@ -67,7 +67,7 @@ func TestListThatKeepsChangingBehindTwoCachesFounds(t *testing.T) {
 					if s.Ready && s.ClusterID != old {
 						break
 					}
-					require.Less(t, time.Since(lostAt), 80*time.Second, s.Health.Summary)
+					require.Less(t, time.Since(lostAt), 80*time.Second+stopTime, s.Health.Summary)
 				}
 				t.Log("ready after", time.Since(lostAt))
 				require.Greater(t, survivor.Hold("name").Token(), before.Token())

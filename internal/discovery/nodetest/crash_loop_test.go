@@ -32,11 +32,12 @@ func TestBootstrapBesideAnInstanceThatKeepsResuming(t *testing.T) {
 		d, sick := deployBesideACrash(t, 2, 8*time.Second)
 		d.Kill(d.Running()...)
 		healthy := d.Add(2)
-		time.Sleep(40 * time.Second)
-
-		sick.Start()
-		time.Sleep(8 * time.Second)
-		d.Crash(sick)
+		for _, backoff := range []time.Duration{40 * time.Second, 80 * time.Second} { // its first start begins the wait for the former members
+			time.Sleep(backoff)
+			sick.Start()
+			time.Sleep(8 * time.Second)
+			d.Crash(sick)
+		}
 		healthy[0].RequireLocks(15 * time.Second)
 	})
 }

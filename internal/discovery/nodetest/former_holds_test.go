@@ -63,7 +63,7 @@ func TestFoundingKeepsTheGuaranteesOfASurvivor(t *testing.T) {
 				d.Configure = func(o *quorumlock.Options) { o.Groups = 2 }
 				survivors := append(d.Grow(instances).Except(d.Voters()...), d.Voters()...)
 				holder, rival, old := survivors[0], survivors[1], survivors[0].Status().ClusterID
-				const limit = 50 * time.Second
+				const limit = stopTime + 50*time.Second
 				free := map[string]time.Time{}
 				var now time.Time
 
@@ -91,7 +91,7 @@ func TestFoundingKeepsTheGuaranteesOfASurvivor(t *testing.T) {
 				require.Zero(t, set.Token(), "the set must span both groups")
 				remote, err := sessionFor(holder, time.Hour, quorumlock.RemoteClient()).Acquire(ctx, "remote", quorumlock.LockDelay(5*time.Second))
 				require.NoError(t, err)
-				kept, expired := holdFor(holder, 70*time.Second, "kept"), holder.Hold("expired", quorumlock.LockDelay(40*time.Second))
+				kept, expired := holdFor(holder, 3*time.Minute, "kept"), holder.Hold("expired", quorumlock.LockDelay(stopTime+40*time.Second))
 				inOutage, inGrace := holdFor(holder, time.Hour, "outage", quorumlock.LockDelay(time.Hour)), holdFor(holder, time.Hour, "grace")
 
 				lost := d.Except(holder, rival)
@@ -99,7 +99,7 @@ func TestFoundingKeepsTheGuaranteesOfASurvivor(t *testing.T) {
 				require.Error(t, inOutage.Release(testenv.Within(t, time.Second)))
 				free["kept"] = time.Now().Add(kept.Remaining())
 				<-expired.Done()
-				free["expired"] = time.Now().Add(40 * time.Second)
+				free["expired"] = time.Now().Add(stopTime + 40*time.Second)
 				d.Delete(lost...)
 				<-inGrace.Done()
 				time.Sleep(time.Second)
@@ -166,6 +166,7 @@ func TestFoundingKeepsTheGuaranteesOfAStoppedNode(t *testing.T) {
 		(*node.Node)(holder.Node).SessionManager().Fail(quorumlock.ErrClosed)
 		d.Kill(d.Except(holder, rival)...)
 		requireLostWithin(t, time.Minute, old)
+		time.Sleep(stopTime)
 		holdFor(rival, time.Hour, "new cluster")
 		requireTaken(rival, "lease", "delay")
 	})

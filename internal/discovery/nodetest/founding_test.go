@@ -69,7 +69,11 @@ func TestLostMajorityIsFoundedAnew(t *testing.T) {
 				require.True(t, claimRun(survivor, "job", planned))
 
 				lose(d)
-				awaitNewCluster(d, old, 30*time.Second)
+				limit := 30 * time.Second
+				if name != "three reboot" { // which stay listed
+					limit += stopTime
+				}
+				awaitNewCluster(d, old, limit)
 				for _, hold := range before {
 					require.ErrorIs(t, hold.Err(), quorumlock.ErrLost)
 					require.Greater(t, waiter.Hold(hold.Name()).Token(), hold.Token())
@@ -110,7 +114,7 @@ func TestLongSessionEndsBeforeTheNextClusterGrants(t *testing.T) {
 				require.NoError(t, err)
 
 				d.Kill(d.Voters()...)
-				testenv.Await(t, time.Minute, func() error {
+				testenv.Await(t, stopTime+time.Minute, func() error {
 					if hold.Err() == nil {
 						return errors.New("still held")
 					}
@@ -142,8 +146,8 @@ func TestSurvivorsCarryStateOver(t *testing.T) {
 				d, ctx := testcluster.New(t, testcluster.Discover(3)).Up(), testenv.Within(t, time.Hour)
 				holder := d.Running()[0]
 				old := holder.Status().ClusterID
-				holder.Hold("delayed", quorumlock.LockDelay(time.Minute))
-				session, err := holder.OpenSession(ctx, quorumlock.TTL(2*time.Minute))
+				holder.Hold("delayed", quorumlock.LockDelay(2*time.Minute))
+				session, err := holder.OpenSession(ctx, quorumlock.TTL(3*time.Minute))
 				require.NoError(t, err)
 				_, err = session.Acquire(ctx, "long")
 				require.NoError(t, err)
@@ -153,7 +157,7 @@ func TestSurvivorsCarryStateOver(t *testing.T) {
 
 				lose(d, holder)
 				lostAt := time.Now()
-				awaitNewCluster(d, old, 30*time.Second)
+				awaitNewCluster(d, old, stopTime+30*time.Second)
 				in := d.Running()[0]
 				won, err = in.ClaimTick(ctx, "job", 7)
 				require.NoError(t, err)
@@ -161,7 +165,7 @@ func TestSurvivorsCarryStateOver(t *testing.T) {
 				for _, lock := range []struct {
 					name  string
 					delay time.Duration
-				}{{"delayed", time.Minute}, {"long", 2 * time.Minute}} {
+				}{{"delayed", 2 * time.Minute}, {"long", 3 * time.Minute}} {
 					_, err = in.Acquire(ctx, lock.name)
 					require.NoError(t, err)
 					require.Greater(t, time.Since(lostAt), lock.delay)
@@ -301,7 +305,8 @@ func TestAddressOfAnotherDeploymentMergesNothing(t *testing.T) {
 	})
 }
 
-// This is what happens without the assumption: the list drops running voters that the others cannot reach.
+// This is what happens without the assumption: the list drops running voters that the others cannot reach, and
+// the answers of those voters hide that for good.
 func TestSecondClusterHasHigherTokensAndPrevails(t *testing.T) {
 	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -314,7 +319,7 @@ func TestSecondClusterHasHigherTokensAndPrevails(t *testing.T) {
 			}
 			return d.List.At(time.Now()), nil
 		})
-		time.Sleep(time.Minute)
+		time.Sleep(stopTime + time.Minute)
 		older, newer := running.Hold("name"), cut.Hold("name")
 		require.Greater(t, newer.Token(), older.Token())
 
@@ -350,7 +355,7 @@ func TestLongOutageEndsWithOneFounding(t *testing.T) {
 
 		reboot(lost[0]).Start()
 		d.Delete(lost[1:]...)
-		awaitNewCluster(d, old, foundingTime)
+		awaitNewCluster(d, old, stopTime+foundingTime)
 		require.Equal(t, foundings+1, log.Count("bootstrapping a new cluster"))
 	})
 }
@@ -377,7 +382,7 @@ func TestElectionGoesOnInTheNextCluster(t *testing.T) {
 		}
 		first := <-terms
 		d.Kill(d.Voters()...)
-		time.Sleep(30 * time.Second)
+		time.Sleep(stopTime + 30*time.Second)
 		require.Len(t, terms, 1)
 		require.Greater(t, <-terms, first)
 		require.EqualValues(t, 1, leaders.Load())

@@ -229,7 +229,7 @@ func TestRemoteClientFindsTheVotersAmongManyInstances(t *testing.T) {
 		d.Kill(d.Voters()[:3]...)
 		listed.Store(new(d.Except()))
 		<-before.Done()
-		after, err := client.Acquire(testenv.Within(t, 40*time.Second), "name")
+		after, err := client.Acquire(testenv.Within(t, stopTime+40*time.Second), "name")
 		require.NoError(t, err)
 		require.Greater(t, after.Token(), before.Token())
 	})

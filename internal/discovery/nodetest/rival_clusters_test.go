@@ -125,7 +125,7 @@ func TestFoundingAfterADeadAddressWasReused(t *testing.T) {
 		time.Sleep(35 * time.Second)
 		heal()
 		listOnly(d, d.Running()...)
-		d.AwaitHealthy(time.Minute)
+		d.AwaitHealthy(stopTime + time.Minute)
 	})
 }
 
@@ -152,7 +152,7 @@ func TestFailedFoundingKeepsRemaining(t *testing.T) {
 		holder, other, id := d.Voters()[2], d.Voters()[0], d.Running()[0].Status().ClusterID
 		holds := make(map[string]*quorumlock.Hold)
 		for _, name := range []string{"released", "kept"} {
-			session, err := holder.OpenSession(ctx, quorumlock.TTL(90*time.Second))
+			session, err := holder.OpenSession(ctx, quorumlock.TTL(3*time.Minute))
 			require.NoError(t, err)
 			holds[name], err = session.Acquire(ctx, name)
 			require.NoError(t, err)
@@ -160,7 +160,7 @@ func TestFailedFoundingKeepsRemaining(t *testing.T) {
 		promised := time.Now().Add(holds["kept"].Remaining())
 		heal := d.Partition(holder)
 		splitList(d, []*testcluster.Node{holder}, testcluster.Addresses(d.Running()...), nil)
-		requireLostWithin(t, 30*time.Second, holds["kept"])
+		requireLostWithin(t, stopTime+30*time.Second, holds["kept"])
 		heal()
 		d.List.AnswerWith(nil)
 		d.AwaitHealthy(15 * time.Second)

@@ -127,7 +127,7 @@ func TestProbeLetsAnUndoReplaceALostQuorum(t *testing.T) {
 			requireProbePasses(d.Add(1)[0], 5*time.Second)
 			d.Delete(in)
 		}
-		requireProbePasses(wasReady, time.Minute)
+		requireProbePasses(wasReady, stopTime+time.Minute)
 	})
 }
 

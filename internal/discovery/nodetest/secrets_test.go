@@ -305,7 +305,7 @@ func TestAReusedAddressWithASecretDoesNotDelayRecovery(t *testing.T) {
 		lost[0].Host.Boot()
 		other.ScheduleOn(lost[0].Host).Start()
 		time.Sleep(10 * time.Second)
-		survivor.RequireLocks(time.Minute)
+		survivor.RequireLocks(stopTime + time.Minute)
 	})
 }
 

@@ -152,8 +152,8 @@ func TestReplacedClusterStopsWhateverItsListSays(t *testing.T) {
 		d := testcluster.New(t, testcluster.Discover(3)).Up()
 		cut, hold := d.Voters()[2], d.Voters()[1].Hold("name")
 		heal := d.Partition(cut)
-		splitList(d, []*testcluster.Node{cut}, nil, errors.New("no name server"))
-		time.Sleep(45 * time.Second)
+		splitList(d, []*testcluster.Node{cut}, testcluster.Addresses(d.Running()...), nil) // their answers hide the drop for good
+		time.Sleep(stopTime + 45*time.Second)
 		requireHeld := holdBoth(cut)
 		require.NoError(t, hold.Err())
 

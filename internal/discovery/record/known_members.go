@@ -29,6 +29,9 @@ type KnownMember struct {
 	Age     time.Duration  `json:"age"` // a lower bound on the time since the member was listed
 
 	MayFound bool `json:"may_found,omitempty"` // it has reported that it could found a cluster
+
+	// MissingFor is for how long a founding has waited for the member to stop. Releases up to d59d7776 omit and ignore it.
+	MissingFor time.Duration `json:"missing_for,omitempty"`
 }
 
 // Members returns the members that r names. Release 21f55865 records only those of the hosted replica, without ages.

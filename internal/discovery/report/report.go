@@ -102,6 +102,10 @@ func (r *Report) HasQuorum() bool { return r.Cluster != nil && r.Replica != nil 
 // Running reports whether the instance's replica can grant locks.
 func (r *Report) Running() bool { return r.HasQuorum() && r.Replica.Ready }
 
+// IsGoodbye reports whether the instance shuts down, and serves no locks. A voter goes on serving while it waits for a
+// substitute.
+func (r *Report) IsGoodbye() bool { return r.Leaving && (!r.Running() || r.Replica.Drained) }
+
 // A ReplicaState describes a hosted replica.
 type ReplicaState struct {
 	ID uint64 `json:"id"`

@@ -20,6 +20,7 @@
 //   - adoption.go decides which cluster an instance follows.
 //   - rivals.go stops a cluster that must not run beside another cluster.
 //   - pause.go stops a replica that may have missed a founding.
+//   - dropped.go stops a replica that the list may have dropped, and makes a founding wait for that.
 //
 // founder.go chooses the founder, which affects only availability.
 package rules

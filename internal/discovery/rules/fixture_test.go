@@ -105,6 +105,7 @@ func newInstance() *instance {
 	}
 	in.SetAddress(in.now, addr(1))
 	in.Pause.ServesUntil = math.MaxInt64
+	in.Times.StopTime = 0 // that wait would hide a mistake in the other rules of a founding
 	return in
 }
 

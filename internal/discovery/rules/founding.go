@@ -36,6 +36,9 @@ func DecideAgreement(s *state.State, now state.Time) Verdict {
 	if hidden := s.Recent.HiddenBy(s.List); len(hidden) > 0 {
 		return Verdict{Unmet: PromiseBinds, Addresses: hidden}
 	}
+	if serving := mayStillServe(s, now); len(serving) > 0 {
+		return Verdict{Unmet: DroppedHaveStopped, Addresses: serving}
+	}
 	return permit()
 }
 

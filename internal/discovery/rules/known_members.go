@@ -39,7 +39,11 @@ func MembersToRecord(s *state.State, uptime time.Duration) *record.KnownMembers 
 		}
 		c := *m.Cluster
 		c.Members = nil
-		known.Members = append(known.Members, record.KnownMember{Cluster: c, ID: m.ID, Address: m.Address, Age: uptime - listedAt, MayFound: m.MayFound})
+		member := record.KnownMember{Cluster: c, ID: m.ID, Address: m.Address, Age: uptime - listedAt, MayFound: m.MayFound}
+		if since, isMissing := s.MissingSince[m.Address]; isMissing {
+			member.MissingFor = max(uptime-since, 1)
+		}
+		known.Members = append(known.Members, member)
 	}
 	slices.SortFunc(known.Members, func(a, b record.KnownMember) int { return cmp.Compare(a.Address, b.Address) })
 	return known
@@ -87,4 +91,16 @@ func RecordedMembers(r *record.Record, elapsed, uptime time.Duration) (members [
 		members = append(members, list.Member{Cluster: &m.Cluster, ID: m.ID, Address: m.Address, Since: listedAt(m.Age), MayFound: m.MayFound})
 	}
 	return members, recent
+}
+
+// RecordedWaits returns State.MissingSince for the members in r. Its arguments are those of RecordedMembers. A process in a
+// crash loop would never end a wait that began anew at each start.
+func RecordedWaits(r *record.Record, elapsed, uptime time.Duration) map[string]time.Duration {
+	missingSince := make(map[string]time.Duration)
+	for _, m := range r.Members().Members {
+		if m.MissingFor > 0 {
+			missingSince[m.Address] = uptime - elapsed - m.MissingFor
+		}
+	}
+	return missingSince
 }

@@ -1,11 +1,9 @@
 package rules
 
 import (
-	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
-	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 )
 
 // WasPaused reports whether so much time has passed since the last check that a new cluster may grant locks by now.
@@ -21,51 +19,28 @@ func DecideServing(s *state.State, now state.Time) state.Pause {
 	if s.Pause.Isolated && s.List.Err == nil { // a list that has only failed must not block it once it reaches its members
 		next.ResumedAt = now.Uptime
 	}
-	next.Isolated = isIsolated(s, now)
+	servesFor := min(s.Times.MaxPause, timeUntilIsolated(s, now))
+	next.Isolated = servesFor <= 0
 	needsConfirmation := next.ResumedAt != 0 && s.Replica() != nil
 	switch {
 	case next.Isolated:
 		next.ServesUntil = 0
 	case !needsConfirmation || hasNoSuccessor(s, now, next.ResumedAt):
 		next.ResumedAt = 0
-		next.ServesUntil = now.Lease + s.Times.MaxPause
+		next.ServesUntil = now.Lease + servesFor
 	}
 	return next
 }
 
 // HasOnlyVote reports whether the hosted replica is the only voter of the instance's cluster.
 func HasOnlyVote(s *state.State) bool {
-	r := s.Replica()
 	voters := s.Cluster().Voters()
-	hostsReplica := r != nil && r.Cluster.Is(s.Cluster())
-	return hostsReplica && len(voters) == 1 && voters[r.ID] == s.Address()
+	return hostsReplica(s) && len(voters) == 1 && voters[s.Replica().ID] == s.Address()
 }
 
-// isIsolated reports whether this instance has the only vote, reaches no other, and may have been dropped from the
-// list. It keeps its quorum then, while the others may found a cluster.
-func isIsolated(s *state.State, now state.Time) bool {
-	if s.Join || !HasOnlyVote(s) {
-		return false
-	}
-	l := s.List
-	listsOthers := len(l.Addresses) > 1
-	isDropped := !l.Has(s.Address()) && l.AskedAt-s.FirstListedAt() >= timing.MaxAnswerAge // an earlier answer may be from before it was listed
-	isUnknown := listsOthers && l.Err != nil && now.Uptime-l.AskedAt >= timing.MaxAnswerAge
-	isDisconnected := listsOthers && s.HasLostIP // Docker delists such a container at once
-	// Two caches may disagree, so an answer that names it again can be the older one.
-	mayBeStale := listsOthers && s.Pause.Isolated && l.AskedAt-s.AbsentAt() < timing.MaxAnswerAge
-	mayBeUnlisted := isDropped || isUnknown || isDisconnected || mayBeStale
-	return mayBeUnlisted && !reachesAnother(s, now)
-}
-
-// reachesAnother reports whether a listed instance or a member responds, and follows no other cluster.
-func reachesAnother(s *state.State, now state.Time) bool {
-	for _, address := range slices.Concat(s.List.Addresses, s.Sightings.Addresses()) {
-		if r := s.ReportFrom(now, address); r != nil && !r.FollowsOtherThan(s.Cluster()) {
-			return true
-		}
-	}
-	return false
+// hostsReplica reports whether the instance hosts a replica of the cluster that it follows.
+func hostsReplica(s *state.State) bool {
+	return s.Replica() != nil && s.Replica().Cluster.Is(s.Cluster())
 }
 
 // hasNoSuccessor reports whether the list was read and each of its addresses tried after the given uptime, without

@@ -51,6 +51,10 @@ const (
 	PromiseBinds Reason = "promise_binds"
 )
 
+// DroppedHaveStopped, from dropping.pml, is a further condition for a new cluster. It demands that each instance which has
+// left the list has had the time to stop serving. Addresses has the instances that may still serve.
+const DroppedHaveStopped Reason = "dropped_have_stopped"
+
 // The conditions for an acceptance after the attempt to erase the records. They are part of rule 4, and rules of resumption.pml.
 const (
 	// AcceptingErases demands that no record is left by which a witness could let the replica resume.

@@ -18,7 +18,10 @@ func TestReasonInSnakeCaseIsARuleOfAModel(t *testing.T) {
 		require.NoError(t, err)
 		return string(content)
 	}
-	models := read("../../testing/spin/testdata/founding.pml") + read("../../testing/spin/testdata/resumption.pml")
+	var models string
+	for _, name := range []string{"founding", "resumption", "dropping"} {
+		models += read("../../testing/spin/testdata/" + name + ".pml")
+	}
 	reasons := regexp.MustCompile(`Reason += "(\w+)"`).FindAllStringSubmatch(read("verdict.go"), -1)
 	require.NotEmpty(t, reasons)
 	for _, reason := range reasons {

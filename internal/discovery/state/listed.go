@@ -10,10 +10,15 @@ type listedTimes struct {
 
 	isListed bool
 	since    time.Duration // the arrival of the first answer that named it after the last answer that did not
+
+	confirmedAt time.Duration // the request of the latest answer that named it
 }
 
-// update takes in the latest answer.
-func (l *listedTimes) update(now Time, isListed bool) {
+// update takes in the latest answer, which was requested at askedAt.
+func (l *listedTimes) update(now Time, isListed bool, askedAt time.Duration) {
+	if isListed {
+		l.confirmedAt = askedAt
+	}
 	if isListed && !l.wasListed {
 		l.wasListed = true
 		l.first = now.Uptime
@@ -35,3 +40,6 @@ func (s *State) ListedFor(now Time) time.Duration {
 
 // FirstListedAt returns when the first answer arrived that named the instance, or 0 if none has.
 func (s *State) FirstListedAt() time.Duration { return s.listed.first }
+
+// UnconfirmedFor returns the time since the instance requested the latest answer that named it.
+func (s *State) UnconfirmedFor(now Time) time.Duration { return now.Uptime - s.listed.confirmedAt }

@@ -68,6 +68,7 @@ func (s *State) Hear(now Time, m *Message) (isLatest bool) {
 	if r.Running() {
 		p.RunningAt = now.Uptime
 	}
+	s.restartWaitFor(now, r)
 	p.Report = r
 	p.ListsUs = m.ListsYou
 	p.ListsOurCluster = m.ListsYourCluster || !r.ChecksRivals()

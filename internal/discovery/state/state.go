@@ -51,6 +51,9 @@ type State struct {
 	replaced     string
 	foundings    uint64
 
+	listedWithQuorum []string // the list at quorumAt
+	leftAddress      string   // from which the instance has moved since quorumAt, or ""
+
 	// What the instance has heard. Answers go through RecordAnswer, and reports through Hear and Learn.
 	List      *list.List
 	Listing   *record.Listing  // nil without StaysListed, and while the list lacks the address
@@ -58,7 +61,11 @@ type State struct {
 	Sightings list.Sightings   // the known members
 	Observed  Observed
 
-	// The caller may add to Recent, and add the recorded members to Sightings. That only adds obstacles, so it needs no revision.
+	// MissingSince has the time from which a founding waits for each address of Vanished. See vanished.go.
+	MissingSince map[string]time.Duration
+
+	// The caller may add to Recent, and add the recorded members to Sightings and MissingSince. That only adds obstacles, so
+	// it needs no revision.
 	Recent list.RecentProcesses
 
 	// The caller sets these fields. They need no revision, since an instance checks its own obstacles when it accepts.
@@ -66,6 +73,7 @@ type State struct {
 	Leaving    bool          // Shutdown was called
 	AddressErr error         // why there is no address, or why the address is not this instance's alone
 	HasLostIP  bool          // the machine no longer has the instance's IP address
+	IsRelisted bool          // the list names this machine in the other IP family, where the instance is about to move
 	HostErr    error         // why the last replica has failed
 	HostAfter  time.Duration // the instance hosts no other replica until then
 	Pause      Pause
@@ -84,6 +92,8 @@ func New(cfg Config) *State {
 		Peers:     make(map[string]*Peer),
 		Sightings: make(list.Sightings),
 		Recent:    make(list.RecentProcesses),
+
+		MissingSince: make(map[string]time.Duration),
 	}
 }
 
@@ -116,7 +126,7 @@ func (s *State) FindsItself() bool {
 }
 
 // A Pause is the state of the guard that keeps a hosted replica from serving after a long pause of the process. The
-// guard also stops an only voter that is isolated.
+// guard also stops a replica that is isolated.
 type Pause struct {
 	CheckedAt   time.Duration // on the lease clock
 	ServesUntil time.Duration // on the lease clock

@@ -187,6 +187,7 @@ func (s *State) SetAddress(now Time, address string) {
 func (s *State) leaveAddress(now Time) {
 	s.GiveUpResuming()
 	s.GiveUpFounding()
+	s.leftAddress = s.address
 	s.listed = listedTimes{}
 	s.absentAt = now.Uptime
 	s.Listing = nil
@@ -211,8 +212,9 @@ func (s *State) RecordAnswer(now Time, addresses []string, err error, askedAt ti
 		s.absentAt = now.Uptime
 	}
 	if err == nil {
-		s.listed.update(now, s.List.Has(s.address))
+		s.listed.update(now, s.List.Has(s.address), askedAt)
 		s.updateListing(now)
+		s.updateMissing(now)
 	}
 	s.Recent.DropExpired(s.List)
 	return hasChanged
@@ -249,6 +251,8 @@ func (s *State) noteQuorum(now Time, r *report.Report) {
 		s.following.leader = leader
 	}
 	s.quorumAt = now.Uptime
+	s.listedWithQuorum = s.List.Addresses
+	s.leftAddress = ""
 	s.Observed.Record(s.Cluster(), r.Replica, now.Uptime)
 	s.revision++
 }

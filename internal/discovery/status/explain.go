@@ -67,6 +67,9 @@ func (e Explainer) Founding(v rules.Verdict) string {
 	case rules.EveryVoterCounts:
 		return health.Advise(fmt.Sprintf("the replicas at %s are not listed, but may be newer than a cached answer from DNS", e.names(v.Addresses)),
 			fmt.Sprintf("Wait up to %v for the cached discovery list to expire", s.List.AnswerAge()))
+	case rules.DroppedHaveStopped:
+		return health.Advise(fmt.Sprintf("the instances at %s have left the discovery list, but may still be granting locks", e.names(v.Addresses)),
+			fmt.Sprintf("Wait up to %v for them to stop", s.Times.StopTime))
 	case rules.ReportIsCompared:
 		return "it has changed since its last report"
 	}

@@ -19,8 +19,9 @@ import (
 
 // These errors say why the hosted replica serves no clients.
 var (
-	errIsolated = errors.New("this instance has the only vote, and serves no locks until it reaches another instance or finds itself in the discovery list")
-	ErrPaused   = errors.New("this process was paused, and serves no locks until it knows that no new cluster has replaced its own")
+	errIsolated          = errors.New("the discovery list may have dropped this instance, so it serves no locks until it reaches the other instances or finds itself in the list")
+	errIsolatedOnlyVoter = errors.New("this instance has the only vote, and serves no locks until it reaches the other instances or finds itself in the discovery list")
+	ErrPaused            = errors.New("this process was paused, and serves no locks until it knows that no new cluster has replaced its own")
 )
 
 // Hosted is what the hosted replica says of itself. It is the zero value if there is no such replica.
@@ -142,7 +143,11 @@ func (v *View) observation() *health.Instance {
 	switch {
 	case v.State.Pause.Isolated:
 		o.Withheld.Cause = health.BadList
-		o.Withheld.Text = errIsolated.Error() + ": " + v.Explain.ListProblem()
+		reason := errIsolated
+		if rules.HasOnlyVote(v.State) {
+			reason = errIsolatedOnlyVoter
+		}
+		o.Withheld.Text = reason.Error() + ": " + cmp.Or(v.Explain.ListProblem(), "it is waiting for an up-to-date list")
 	case v.State.Pause.ResumedAt != 0:
 		o.Withheld.Cause = health.NoCluster
 		o.Withheld.Text = ErrPaused.Error() + ": " + cmp.Or(v.Explain.ListProblem(), "it is asking the listed addresses")

@@ -101,6 +101,13 @@ type Times struct {
 	// MaxPause is how long a process may be paused and then go on serving. A new cluster is still in its grace period then,
 	// and has a Unit to hear of the old cluster. Safety.
 	MaxPause time.Duration
+	// Confirmation is how long an answer that names a replica lets it serve beside a silent instance. It outlasts a brief
+	// failure of the name server, and a slow call of Discover. Safety.
+	Confirmation time.Duration
+	// StopTime is how long a replica may serve after the list has dropped it. A cached answer may still name the replica,
+	// which then serves for one Confirmation. The rest is a margin for drift. In locktest, whose list drops only the instances
+	// that have ended, it is AnswerAge. Safety.
+	StopTime time.Duration
 
 	// Response is how long a running instance normally takes to respond. It ends no request.
 	Response time.Duration
@@ -154,12 +161,16 @@ func Derive(e *proc.Env) Times {
 	stuck := 30 * unit
 	almostUnit := unit * 7 / 8
 	unreachable := e.UnreachableTimeout()
+	confirmation := max(MaxAnswerAge, 10*unit)
 	return Times{
 		Unit: unit,
 
 		AnswerAge: cmp.Or(e.Discovery.AnswerAge, MaxAnswerAge),
 		ShortGap:  e.Discovery.MinGrace() * 4 / 5,
 		MaxPause:  e.MaxRemoteTTL() - unit,
+
+		Confirmation: confirmation,
+		StopTime:     cmp.Or(e.Discovery.AnswerAge, MaxAnswerAge+confirmation+notice),
 
 		Response:       response,
 		ReportDue:      unit + response,

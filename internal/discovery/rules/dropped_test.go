@@ -1,0 +1,239 @@
+package rules
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/discovery/record"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
+	"github.com/quorumlock/quorumlock/internal/discovery/timing"
+)
+
+// onlyVoter gives the instance the only vote. Host 2 is a silent non-voter.
+func onlyVoter(in *instance) {
+	c := clusterOf(1, 1, 1, 2)
+	c.Members[1].Voting = false
+	in.answer(1, 2)
+	in.follow(c)
+	in.StartReplica(1)
+}
+
+// oneOfThreeVoters gives the instance a vote. Hosts 2 and 3 are silent voters.
+func oneOfThreeVoters(in *instance) {
+	in.answer(1, 2, 3)
+	in.follow(clusterOf(1, 1, 1, 2, 3))
+	in.StartReplica(1)
+}
+
+func (in *instance) failLookupsFor(d time.Duration) {
+	in.wait(d)
+	in.failLookup()
+}
+
+// followersRespond makes the hosts report that they follow the instance's cluster.
+func (in *instance) followersRespond(hosts ...int) {
+	for _, n := range hosts {
+		in.from(n).Cluster = in.Cluster()
+	}
+}
+
+func TestSignsOfIsolation(t *testing.T) {
+	wasAlone := func(in *instance) {
+		in.SetMembers(in.now, clusterOf(1, 2, 1))
+		in.answer(1)
+	}
+	rows := []row[bool]{
+		{"there is none", nil, true},
+		{"its lookup hangs", func(in *instance) { in.wait(times.Confirmation) }, false},
+		{"an answer that may be cached lacks it", func(in *instance) { in.answer(2) }, true},
+		{"a later answer lacks it", func(in *instance) { in.answerFor(timing.MaxAnswerAge, 2) }, false},
+		{"it was named until just now", func(in *instance) {
+			in.answerFor(time.Hour, 1, 2, 3)
+			in.answer(2)
+		}, false},
+		{"the list has its machine in another IP family", func(in *instance) {
+			in.answerFor(time.Hour, 4, 5)
+			in.IsRelisted = true
+		}, true},
+		{"that was before its lookups failed", func(in *instance) {
+			in.answerFor(time.Hour, 4, 5)
+			in.IsRelisted = true
+			in.failLookup()
+		}, false},
+		{"its lookups fail briefly", func(in *instance) { in.failLookupsFor(times.Confirmation - 1) }, true},
+		{"failure_confirms_none", func(in *instance) { in.failLookupsFor(times.Confirmation) }, false},
+		{"its lookups fail, but it was alone", func(in *instance) {
+			wasAlone(in)
+			in.failLookupsFor(time.Hour)
+		}, true},
+		{"it has lost its IP address", func(in *instance) { in.HasLostIP = true }, false},
+		{"it has lost its IP address, but was alone", func(in *instance) {
+			wasAlone(in)
+			in.HasLostIP = true
+		}, true},
+	}
+	t.Run("the only voter", func(t *testing.T) { check(t, onlyVoter, mayServe, rows) })
+	t.Run("every_replica_stops", func(t *testing.T) { check(t, oneOfThreeVoters, mayServe, rows) })
+}
+
+func TestServingWithoutANameServer(t *testing.T) {
+	lookupsFail := func(in *instance) {
+		oneOfThreeVoters(in)
+		in.answer(1, 2, 4) // host 3 is newer than this answer, and host 4 is no member
+		in.failLookupsFor(time.Hour)
+	}
+	shutsDownIn := func(c *report.Cluster) func(*instance) {
+		return func(in *instance) {
+			in.from(4).Leaving = true
+			in.from(4).Cluster = c
+			in.deliver()
+			in.wait(time.Hour)
+			in.followersRespond(2, 3)
+		}
+	}
+	check(t, lookupsFail, mayServe, []row[bool]{
+		{"all respond", func(in *instance) { in.followersRespond(2, 3, 4) }, true},
+		{"all_must_respond/a member is silent", func(in *instance) { in.followersRespond(2, 4) }, false},
+		{"all_must_respond/a listed instance is silent", func(in *instance) { in.followersRespond(2, 3) }, false},
+		{"one follows another cluster", func(in *instance) {
+			in.followersRespond(2, 3)
+			in.from(4).Cluster = proposedBy(2, 4)
+		}, false},
+		{"one has shut down", shutsDownIn(clusterOf(1, 1, 1, 2, 3)), true},
+		{"one has shut down in another cluster", shutsDownIn(proposedBy(2, 4)), false},
+		{"it has Join", func(in *instance) { in.Join = true }, true},
+	})
+}
+
+func TestPauseDoesNotProlongAConfirmation(t *testing.T) {
+	in := newInstance()
+	oneOfThreeVoters(in)
+	in.failLookupsFor(times.Confirmation - time.Second)
+	in.Pause = DecideServing(in.State, in.now)
+	require.True(t, in.Pause.MayServe(in.now))
+	in.wait(time.Second)
+	require.False(t, in.Pause.MayServe(in.now))
+}
+
+func TestReplicaCallsTheOthersBeforeItNeedsThem(t *testing.T) {
+	check(t, oneOfThreeVoters, func(in *instance) bool { return len(IsolationTargets(in.State, in.now)) > 0 }, []row[bool]{
+		{"it is listed", nil, false},
+		{"one lookup fails", func(in *instance) { in.failLookupsFor(time.Second) }, false},
+		{"its lookups keep failing", func(in *instance) { in.failLookupsFor(times.Confirmation / 2) }, true},
+		{"it was dropped", func(in *instance) {
+			in.answerFor(time.Hour, 1, 2, 3)
+			in.answer(2, 3)
+		}, true},
+	})
+}
+
+func TestEndOfIsolation(t *testing.T) {
+	isolated := func(in *instance) {
+		onlyVoter(in)
+		in.answerFor(timing.MaxAnswerAge, 3)
+		in.Pause = DecideServing(in.State, in.now)
+	}
+	check(t, isolated, func(in *instance) bool { return DecideServing(in.State, in.now).Isolated }, []row[bool]{
+		{"nothing has changed", nil, true},
+		{"a member responds", func(in *instance) { in.from(2) }, true},
+		{"a listed instance responds", func(in *instance) { in.from(3) }, true},
+		{"both respond", func(in *instance) { in.from(2); in.from(3) }, false},
+		{"an instance of another cluster responds", func(in *instance) { in.from(2); in.from(3).Cluster = proposedBy(2, 3) }, true},
+		{"its lookups fail, and a process without a cluster responds", func(in *instance) {
+			in.followersRespond(2)
+			in.from(3)
+			in.failLookup()
+		}, true},
+		{"an answer that may be older names it", func(in *instance) { in.answerFor(timing.MaxAnswerAge-1, 1, 3) }, true},
+		{"a later answer names it", func(in *instance) { in.answerFor(timing.MaxAnswerAge, 1, 3) }, false},
+		{"the list names only the voter", func(in *instance) { in.answer(1) }, false},
+		{"it has Join", func(in *instance) { in.Join = true }, false},
+		{"there is a second voter", func(in *instance) { in.SetMembers(in.now, clusterOf(1, 2, 1, 2)) }, true},
+		{"its replica is of an earlier cluster", func(in *instance) { in.Propose(in.now, proposedBy(2, 1)) }, false},
+	})
+	check(t, isolated, mayServe, []row[bool]{
+		{"it first looks for a successor", func(in *instance) { in.followersRespond(2, 3) }, false},
+		{"unless its lookups fail", func(in *instance) {
+			in.followersRespond(2, 3)
+			in.failLookup()
+		}, true},
+	})
+}
+
+func TestFoundingWaitsForDroppedInstances(t *testing.T) {
+	old := clusterOf(1, 1, 1, 2, 3)
+	hasLostItsQuorum := func(in *instance) { // host 4 is no member
+		in.Times = times
+		in.answer(1, 2, 3, 4)
+		in.follow(old)
+		in.answerFor(time.Hour, 1, 2, 3, 4)
+	}
+	mayServe := func(hosts ...int) outcome { return unmet(DroppedHaveStopped, hosts...) }
+	lastReportOf3 := func(change func(*report.Report)) func(*instance) {
+		return func(in *instance) {
+			change(in.leads(3, old))
+			in.deliver()
+			in.answerFor(timing.MaxAnswerAge, 1, 2, 4)
+		}
+	}
+	reportsInTheWait := func(c *report.Cluster) func(*instance) {
+		return func(in *instance) {
+			in.answerFor(time.Second, 1, 2, 4)
+			in.from(3).Cluster = c
+			in.deliver()
+			in.answerFor(times.StopTime-time.Second, 1, 2, 4)
+		}
+	}
+	check(t, hasLostItsQuorum, agreementOf, []row[outcome]{
+		{"none was dropped", nil, permitted},
+		{"dropped_have_stopped", func(in *instance) { in.answerFor(times.StopTime, 1) }, permitted},
+		{"wait_is_from_drop", func(in *instance) { in.settle(1, 4) }, mayServe(2, 3)},
+		{"wait_covers_cache", func(in *instance) { in.answerFor(timing.MaxAnswerAge+times.Confirmation, 1, 4) }, mayServe(2, 3)},
+		{"spare_is_awaited", func(in *instance) {
+			in.answerFor(times.StopTime, 1, 4)
+			in.settle(1)
+		}, mayServe(4)},
+		{"an instance that was listed only during the outage", func(in *instance) {
+			in.answer(1, 2, 3, 4, 5)
+			in.settle(1, 2, 3, 4)
+		}, permitted},
+		{"an answer names the member again", func(in *instance) {
+			in.answerFor(times.StopTime, 1, 2, 4)
+			in.answer(1, 2, 3, 4)
+			in.settle(1, 2, 4)
+		}, mayServe(3)},
+		{"drop_is_proven", func(in *instance) {
+			in.SetMembers(in.now, clusterOf(1, 2, 1, 2, 5))
+			in.answerFor(timing.MaxAnswerAge, 1, 2, 3, 4)
+			in.answerFor(times.StopTime-1, 1, 2, 3, 4)
+		}, mayServe(5)},
+		{"report_restarts_wait", reportsInTheWait(old), mayServe(3)},
+		{"another deployment has reused the address", reportsInTheWait(clusterOf(2, 1, 3)), permitted},
+		{"goodbye_is_final", lastReportOf3(func(r *report.Report) { r.Leaving = true }), mayServe(3)},
+		{"it has left without a quorum", lastReportOf3(func(r *report.Report) { r.Leaving, r.Replica.Quorum = true, false }), permitted},
+		{"it has left after its handover", lastReportOf3(func(r *report.Report) { r.Leaving, r.Replica.Drained = true, true }), permitted},
+		{"it has moved", func(in *instance) {
+			lastReportOf3(func(r *report.Report) { r.Instance = "third" })(in)
+			in.settle(1, 2, 4, 5)
+			in.from(5).Instance, in.from(5).Seq = "third", 1
+		}, permitted},
+		{"this instance has moved", func(in *instance) {
+			in.SetAddress(in.now, addr(5))
+			in.settle(2, 3, 4, 5)
+		}, permitted},
+	})
+}
+
+func TestRestartContinuesTheWait(t *testing.T) {
+	t.Run("record_keeps_wait", func(t *testing.T) {
+		in := newInstance()
+		oneOfThreeVoters(in)
+		in.answerFor(time.Hour, 1, 2, 3)
+		in.answerFor(20*time.Second, 1, 2)
+		r := &record.Record{Known: MembersToRecord(in.State, in.now.Uptime)}
+		const gap, uptime = 10 * time.Second, time.Second
+		require.Equal(t, map[string]time.Duration{addr(3): uptime - 30*time.Second}, RecordedWaits(r, gap, uptime))
+	})
+}
