@@ -41,13 +41,13 @@ func (in *Instance) Shutdown(ctx context.Context) error {
 	}
 }
 
-// sayGoodbye sends a last report to the listed instances unless the cluster goes on. Their next founding then need
-// not wait for this instance to stop.
+// sayGoodbye sends a last report to the listed instances if they could not learn of the end otherwise. Their next
+// founding then need not wait for this instance, and replicas without a name server do not take it for cut off.
 func (in *Instance) sayGoodbye(ctx context.Context) {
 	in.mu.Lock()
 	var addresses []string
 	clusterGoesOn := in.state.IsEstablished() && in.hasLeaderLocked() && !in.isLastVoterLocked()
-	if in.state.Address() != "" && !clusterGoesOn {
+	if in.state.Address() != "" && (!clusterGoesOn || in.state.List.Err != nil) {
 		addresses = slices.DeleteFunc(slices.Clone(in.state.List.Addresses), func(address string) bool {
 			return address == in.state.Address() || in.state.PeerOrZero(address).Err != nil
 		})

@@ -52,7 +52,7 @@ func (k *checker) gracefulChangesCostNoLock() {
 	for _, c := range k.Claims {
 		if c.Outcome == lost && !slices.ContainsFunc(k.Faults, func(f *Fault) bool {
 			isExcuse := slices.Contains(instanceFaults, f.Kind) || slices.Contains(deploymentFaults, f.Kind) ||
-				f.Kind == lastShutdown && k.kind(c) == kindClient || k.isolatesOnlyVoter(f, c.Until)
+				f.Kind == lastShutdown && k.kind(c) == kindClient || k.isolatesReplicas(f, c.Until)
 			return isExcuse && f.From <= c.Until+k.Plan.Election/4 && // a term is polled
 				c.Until <= k.healthyAfter(f.To+detectionTime*k.Plan.Election)+k.Plan.atMost(k.Plan.TTL)
 		}) {
@@ -61,16 +61,28 @@ func (k *checker) gracefulChangesCostNoLock() {
 	}
 }
 
-// isolatesOnlyVoter reports whether, by some moment, f has kept the list from the last instance for maxAnswerAge. That must
-// stop serving, since the list may have dropped it. Its last answer may be two election timeouts older than f.
-func (k *checker) isolatesOnlyVoter(f *Fault, by moment) bool {
+// isolatesReplicas reports whether, by some moment, f has kept the list from instances for maxAnswerAge while their last
+// answer may name a silent instance. They must stop serving, since the list may have dropped them. That answer may be two
+// election timeouts older than f. An instance is silent after its end, and until an answer has given it its address.
+func (k *checker) isolatesReplicas(f *Fault, by moment) bool {
 	by = min(by, f.To)
+	givesNoAnswer := slices.ContainsFunc([]listFault{listFails, listEmpty, listHangs}, func(how listFault) bool { return strings.HasPrefix(f.Note, string(how)) })
+	if f.Kind != badList || !givesNoAnswer || by-f.From < k.Plan.atLeast(maxAnswerAge)-2*k.Plan.Election {
+		return false
+	}
 	running := slices.DeleteFunc(slices.Clone(k.Lives), func(l *Life) bool {
 		return l.Kind != kindInstance || l.Begun > by || l.Ended != 0 && l.Ended <= by
 	})
-	givesNoAnswer := slices.ContainsFunc([]listFault{listFails, listEmpty, listHangs}, func(how listFault) bool { return strings.HasPrefix(f.Note, string(how)) })
-	return f.Kind == badList && givesNoAnswer && len(running) == 1 && (len(f.Pods) == 0 || slices.Contains(f.Pods, running[0].Process)) &&
-		by-f.From >= maxAnswerAge-2*k.Plan.Election
+	if len(f.Pods) > 0 && !slices.ContainsFunc(running, func(l *Life) bool { return slices.Contains(f.Pods, l.Process) }) {
+		return false
+	}
+	answerFrom := f.From - maxAnswerAge - 2*k.Plan.Election
+	mayBeUnseen := func(at moment) bool { return at != 0 && answerFrom <= at && at <= by }
+	hasComeOrGone := func(l *Life) bool { return l.Kind == kindInstance && (mayBeUnseen(l.Begun) || mayBeUnseen(l.Ended)) }
+	listsSilentPod := func(other *Fault) bool {
+		return (other.Kind == deadListed || other.Kind == lateListing) && other.From <= by && answerFrom <= other.To
+	}
+	return len(running) == 1 || slices.ContainsFunc(k.Lives, hasComeOrGone) || slices.ContainsFunc(k.Faults, listsSilentPod)
 }
 
 // promisesToSurvivors: while an instance runs, no founding shortens the Remaining, LockDelay or MinHold of its strict holds.

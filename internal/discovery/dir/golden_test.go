@@ -31,3 +31,7 @@ func TestGoldenListing(t *testing.T) {
 func TestGoldenPromises(t *testing.T) {
 	testenv.RequireReleasedJSON(t, "testdata/promises-1.json", record.KnownMembers{Promises: map[string]time.Duration{"a:1": 2}, LeaseClock: 3, Clock: 4})
 }
+
+func TestGoldenMissingMember(t *testing.T) {
+	testenv.RequireReleasedJSON(t, "testdata/missing-member-1.json", record.KnownMember{MissingFor: 1})
+}

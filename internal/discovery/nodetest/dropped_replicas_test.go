@@ -81,11 +81,11 @@ func TestLongOutageOfDNSStopsLockingOnlyBesideADeadPod(t *testing.T) {
 		holder, id := voters[0], voters[0].Status().ClusterID
 		requireHeld := holdBoth(holder)
 		d.List.AnswerWith(failLookups)
+		time.Sleep(5 * time.Second)
+		d.Terminate(d.Except(voters...)...)
 		time.Sleep(time.Minute)
 		requireHeld()
-		d.Terminate(d.Except(voters...)...)
-		time.Sleep(20 * time.Second)
-		requireHeld()
+		require.NoError(t, d.CheckHealthy())
 
 		d.List.AnswerWith(nil)
 		time.Sleep(5 * time.Second)

@@ -90,12 +90,13 @@ func listedAndMembers(s *state.State) []string {
 	return slices.DeleteFunc(addresses, func(address string) bool { return address == s.Address() || address == "" })
 }
 
-// IsolationTargets returns the addresses that must respond, or soon must, for the hosted replica to serve.
+// IsolationTargets returns the addresses that must respond, or soon must, for the hosted replica to serve. The calls
+// begin at the first failed lookup, since only a peer that is called keeps its goodbye.
 func IsolationTargets(s *state.State, now state.Time) []string {
 	if !mayBeReplaced(s) {
 		return nil
 	}
-	if hasSignOfDrop(s) || s.UnconfirmedFor(now) >= s.Times.Confirmation/2 {
+	if hasSignOfDrop(s) || s.List.Err != nil || s.UnconfirmedFor(now) >= s.Times.Confirmation/2 {
 		return listedAndMembers(s)
 	}
 	return nil

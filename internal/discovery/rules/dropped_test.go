@@ -120,8 +120,8 @@ func TestPauseDoesNotProlongAConfirmation(t *testing.T) {
 func TestReplicaCallsTheOthersBeforeItNeedsThem(t *testing.T) {
 	check(t, oneOfThreeVoters, func(in *instance) bool { return len(IsolationTargets(in.State, in.now)) > 0 }, []row[bool]{
 		{"it is listed", nil, false},
-		{"one lookup fails", func(in *instance) { in.failLookupsFor(time.Second) }, false},
-		{"its lookups keep failing", func(in *instance) { in.failLookupsFor(times.Confirmation / 2) }, true},
+		{"a lookup fails", (*instance).failLookup, true},
+		{"a lookup hangs", func(in *instance) { in.wait(times.Confirmation / 2) }, true},
 		{"it was dropped", func(in *instance) {
 			in.answerFor(time.Hour, 1, 2, 3)
 			in.answer(2, 3)
