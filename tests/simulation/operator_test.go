@@ -76,7 +76,7 @@ func (w *world) force(d dice) {
 	w.note(func() { f.To, f.Confirmed = w.now(), err == nil })
 }
 
-// operate resizes a counted lock, asks holders to yield, or has all replicas claim the same tick.
+// operate resizes a counted lock, asks holders to yield, or has all replicas claim the same tick. Sometimes it raises the tokens.
 func (w *world) operate(d dice) {
 	ctx, cancel := context.WithTimeout(w.ctx, w.TTL)
 	defer cancel()
@@ -97,6 +97,9 @@ func (w *world) operate(d dice) {
 		})
 	}
 	all.Wait()
+	if l := w.anyLiving(d, kindReplica); l != nil && d.chance(.3) {
+		_ = l.node.Admin().RaiseTokens(ctx, byOperator)
+	}
 }
 
 // probe has every caller take a free name of each tier, and then a replica take each name that was in use.
