@@ -146,7 +146,7 @@ func TestFoundingWaitsForTheGracePeriod(t *testing.T) {
 		"default":    {nil, 3 * time.Second, 7 * time.Second},
 		"short TTL":  {func(o *quorumlock.Options) { o.SessionTTL = 1500 * time.Millisecond }, 3 * time.Second, 7 * time.Second},
 		"long TTL":   {func(o *quorumlock.Options) { o.SessionTTL = 20 * time.Second }, 20 * time.Second, 24 * time.Second},
-		"production": {productionTimeouts, 30 * time.Second, 45 * time.Second}, // the lost voters are younger than a cached answer
+		"production": {productionTimeouts, 95 * time.Second, 110 * time.Second}, // the lost voters are younger than a cached answer, and get 65 s to stop
 	} {
 		inBubble(t, name, func(t *testing.T) {
 			if tt.options != nil {

@@ -46,6 +46,7 @@ func TestFirstHour(t *testing.T) {
 	for _, block := range codeBlock.FindAllStringSubmatch(local, -1) {
 		switch file, language, code := block[1], block[2], block[3]; language {
 		case "go":
+			code = strings.Replace(code, "\tnode := ", "\topts.Logger = slog.Default()\n\tnode := ", 1) // checkLogs needs the lines at INFO
 			fmt.Fprintf(&script, "cat >%s <<'END'\n%sEND\n", file, code)
 		case "sh":
 			prints = append(prints, "")
@@ -84,6 +85,9 @@ func TestFirstHour(t *testing.T) {
 // logRecord matches a line of slog's default handler, unlike the trace of a panic.
 var logRecord = regexp.MustCompile(`(?m)^\S+ \S+ (INFO|WARN|ERROR) .*$`)
 
+// ofService matches the records of the tutorial's own functions.
+var ofService = regexp.MustCompile(`INFO (exporting|reporting|polling) `)
+
 // unwanted matches intermediate steps, and a warning for which the tutorial gives no cause. Other warnings are
 // allowed, since a busy machine causes real ones.
 var unwanted = regexp.MustCompile(`cluster of one|members changed|membership change|hosting a replica|linked to a replica`)
@@ -111,7 +115,7 @@ func checkLogs(t *testing.T, dir string) {
 		}
 	}
 	for _, record := range logRecord.FindAllString(all.String(), -1) {
-		isFromService := strings.Contains(record, "INFO reporting ") || strings.Contains(record, "INFO polling ")
+		isFromService := ofService.MatchString(record)
 		if !isFromService && strings.Count(record, "logged_by=quorumlock") != 1 {
 			t.Errorf("the record does not name the library once: %s", record)
 		}
