@@ -21,7 +21,8 @@ import (
 // Instances with fixed addresses can list those instead, as in 10.0.0.1:7000,10.0.0.2:7000,10.0.0.3:7000. Each entry of
 // such a list is one instance. Give every instance the same list, and read [how to change it] before you do so.
 //
-// In Kubernetes, also set QUORUMLOCK_STAYS_LISTED=true for Options.StaysListed. It is read only with QUORUMLOCK_DISCOVER.
+// In Kubernetes, also set QUORUMLOCK_STAYS_LISTED=true for Options.StaysListed. It applies only if QUORUMLOCK_DISCOVER
+// is one name. With a fixed list it is ignored, with a warning.
 //
 // In production, authenticate the peers with one of the first two variables. Neither may be empty if it is set:
 //
@@ -179,6 +180,11 @@ func (env environment) setDiscover(o *quorumlock.Options, discover, address stri
 			return fmt.Errorf("QUORUMLOCK_STAYS_LISTED: %w", err)
 		}
 	}
+	if o.StaysListed && len(discoverEntries(discover)) > 1 { // not an error, which would stop every instance that restarts
+		warn("quorumlock: QUORUMLOCK_STAYS_LISTED is ignored with a fixed list, because an instance that was taken out of the list " +
+			"could resume a replaced cluster: remove the variable")
+		o.StaysListed = false
+	}
 	o.Address = address
 	if o.Dir, err = env.path("DIR"); err == nil && !o.Join { // as with Peers, the file may be gone by then
 		o.Restore, err = env.path("RESTORE")
@@ -213,8 +219,7 @@ func (env environment) setPeers(o *quorumlock.Options, address string) error {
 	return nil
 }
 
-// warnSingleReplica warns that the process forms a cluster of one. It logs to slog.Default, so that the warning appears
-// even if the node has no Logger.
+// warnSingleReplica warns that the process forms a cluster of one.
 func warnSingleReplica(cause string) {
 	warn("quorumlock: " + cause + ": each process that is started like this is a cluster of one, with locks of its own")
 }

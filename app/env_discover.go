@@ -13,10 +13,14 @@ import (
 // A discoverFunc is the type of Options.Discover.
 type discoverFunc = func(context.Context) ([]string, error)
 
-// parseDiscover turns the value of QUORUMLOCK_DISCOVER into Options.Discover. One entry is a name to look up in DNS.
-// Several entries are the discovery list itself. ownAddress is the value of QUORUMLOCK_ADDRESS, and may be empty.
+// discoverEntries splits the value of QUORUMLOCK_DISCOVER. One entry is a name to look up in DNS. Several entries are a
+// fixed list.
+func discoverEntries(value string) []string { return typed.List(typed.UnwrapList(value)) }
+
+// parseDiscover turns the value of QUORUMLOCK_DISCOVER into Options.Discover. ownAddress is the value of
+// QUORUMLOCK_ADDRESS, and may be empty.
 func parseDiscover(value, ownAddress string) (discoverFunc, error) {
-	entries := typed.List(typed.UnwrapList(value))
+	entries := discoverEntries(value)
 	if len(entries) == 0 {
 		entries = []string{value} // so that the error quotes the value
 	}

@@ -1,6 +1,7 @@
 package app_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -70,5 +71,28 @@ func TestDiscoverRefusesAWrongList(t *testing.T) {
 		_, err := withDiscover(c.discover, c.address)
 		require.ErrorIs(t, err, quorumlock.ErrOptions, c.discover)
 		require.ErrorContains(t, err, c.says)
+	}
+}
+
+// An instance that was taken out of a fixed list still has its former list. With StaysListed, it would resume a replaced cluster.
+func TestFixedListIgnoresStaysListed(t *testing.T) {
+	const fixed = "10.0.0.1:7000,10.0.0.2:7000,10.0.0.3:7000"
+	for _, c := range []struct {
+		discover, staysListed string
+		want                  bool
+		warnings              int
+	}{
+		{fixed, "true", false, 1},
+		{`["app-1:7000", "app-2:7000"]`, "1", false, 1},
+		{fixed, "false", false, 0},
+		{fixed, "", false, 0},
+		{"app-peers:7000", "true", true, 0},
+		{`["app-peers:7000"]`, "true", true, 0},
+	} {
+		logged := captureLog(t)
+		o, err := fromEnv(vars{"DISCOVER": c.discover, "STAYS_LISTED": c.staysListed, "ADDRESS": "", "MEMBERS": "", "DIR": "", "LISTEN": ""})
+		require.NoError(t, err, c)
+		require.Equal(t, c.want, o.StaysListed, c)
+		require.Equal(t, c.warnings, strings.Count(logged.String(), "QUORUMLOCK_STAYS_LISTED is ignored"), c)
 	}
 }
