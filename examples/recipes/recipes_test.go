@@ -179,7 +179,7 @@ type invoiceWorker struct {
 
 func (w *invoiceWorker) Work(ctx context.Context, job *river.Job[invoiceArgs]) error {
 	hold, err := w.node.TryAcquire(ctx, "customer/"+job.Args.Customer)
-	if errors.Is(err, quorumlock.ErrHeld) {
+	if errors.Is(err, quorumlock.ErrHeld) || errors.Is(err, quorumlock.ErrNoQuorum) {
 		return river.JobSnooze(5 * time.Second) // does not count as an attempt, and frees the worker
 	}
 	if err != nil {
@@ -241,7 +241,8 @@ func snowflake(machine *quorumlock.Hold, now time.Time, sequence int64) (int64, 
 	if err := machine.Err(); err != nil {
 		return 0, err // another process may get this number soon, so acquire a new number
 	}
-	return now.UnixMilli()<<22 | int64(machine.Slots()[0])<<12 | sequence, nil
+	epoch := time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC) // the 41 bits of the timestamp last until 2095
+	return now.Sub(epoch).Milliseconds()<<22 | int64(machine.Slots()[0])<<12 | sequence, nil
 }
 
 func runAlone(ctx context.Context, node *quorumlock.Node, command string, args ...string) error {

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/riverqueue/river"
@@ -109,6 +110,18 @@ func tryRiver(ctx context.Context, t *testing.T, c *locktest.Cluster) {
 	require.NoError(t, second.Work(ctx, job))
 }
 
+func TestRiverJobKeepsItsAttemptsInAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := locktest.New(t, locktest.Config{Replicas: 3})
+		worker := &invoiceWorker{node: c.Node(1), invoice: func(context.Context, string, fencing.Token) error { return nil }}
+		job := &river.Job[invoiceArgs]{Args: invoiceArgs{Customer: "anna"}}
+		require.NoError(t, worker.Work(t.Context(), job))
+		require.NoError(t, c.Crash(2, 3))
+		var snoozed *river.JobSnoozeError
+		require.ErrorAs(t, worker.Work(t.Context(), job), &snoozed)
+	})
+}
+
 type syncMap struct{ sync.Map }
 
 func (m *syncMap) Get(key string) (string, bool) {
@@ -183,6 +196,9 @@ func trySnowflake(ctx context.Context, t *testing.T, c *locktest.Cluster) {
 		id, err := snowflake(m, now, 0)
 		require.NoError(t, err)
 		ids[id] = true
+		late, err := snowflake(m, time.Date(2090, time.January, 1, 0, 0, 0, 0, time.UTC), 4095)
+		require.NoError(t, err)
+		require.Positive(t, late)
 		defer func() {
 			require.NoError(t, m.Release(ctx))
 			_, err = snowflake(m, now, 1)
