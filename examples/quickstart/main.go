@@ -1,4 +1,4 @@
-// Command quickstart is the smallest program with a lock: Open, Do, Close.
+// Command quickstart is the smallest program with a lock: Open, Do, Shutdown.
 package main
 
 import (
@@ -27,7 +27,7 @@ func run() error {
 	if err != nil {
 		return err
 	}
-	defer node.Close()
+	defer node.Shutdown(ctx)
 
 	// Do waits for the lock, runs the function under it, and releases it.
 	return node.Do(ctx, "invoice/4711", func(ctx context.Context, token fencing.Token) error {

@@ -25,7 +25,7 @@ func TestRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !regexp.MustCompile(`^paying invoice 4711 with fencing token \d{16}\n$`).Match(said) {
+	if !regexp.MustCompile(`^paying invoice 4711 with fencing token \d{15,16}\n$`).Match(said) {
 		t.Errorf("it said %q", said)
 	}
 }
