@@ -75,8 +75,9 @@
 // the reference lists [their exceptions].
 //
 // With Options.Discover, the guarantees depend on DNS. Once DNS lists an instance, it must do so until the
-// instance's process has exited, and a cached result must be at most 30 s old. Otherwise a network partition can cause a
-// split brain: a second cluster starts, and issues higher tokens than the first.
+// instance's process has exited, and a cached result must be at most 30 s old. Instances that DNS drops too early stop
+// granting locks, and the others wait for that. But if DNS drops all of them, or hides the drop from them, a second
+// cluster can start beside the first, and issues higher tokens.
 //
 // # Fencing
 //

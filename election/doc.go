@@ -19,8 +19,8 @@
 // context is canceled, based on the local clock, before another replica can lead, and every later term has a larger
 // fencing token.
 //
-// A leader that stops cleanly hands over immediately. A leader that dies is normally replaced within the session's TTL,
-// which is 10 s by default. These conditions apply:
+// A leader that stops cleanly hands over as soon as its function has returned. A leader that dies is normally replaced
+// within the session's TTL, which is 10 s by default. These conditions apply:
 //
 //   - A quorum of the voters must survive. Without a quorum, no candidate takes over until the voters return or a new
 //     cluster starts.

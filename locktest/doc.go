@@ -44,7 +44,7 @@
 //
 // Discovery is the production code. Its intervals follow the election timeout, so a cluster starts in about a second, and one
 // that replaces another grants nothing for SessionTTL, and at least 3 s. With an ElectionTimeout of a second and a
-// SessionTTL of 10 s, these times are those of production.
+// SessionTTL of 10 s, these times are those of production, including the wait of 65 s for lost voters that have left the list.
 // Only the first cluster skips its grace period, since no lease can exist yet.
 //
 // The list of Discover is always current. An instance keeps its log in a temporary directory, which Crash removes.

@@ -31,9 +31,9 @@
 // If a leader's clock is ahead of the next leader's, the next leader waits until its own clock reaches times that are
 // still unclaimed. A new leader does not catch up on times before its own call of Register, by its own clock.
 //
-// A replica that finds a run lost counts it in quorumlock.Stats.Jobs, and logs it to the node's logger, or else to
-// slog.Default. After a failed claim, it first checks that no other replica got the run. That check needs a quorum, and
-// permission to call quorumlock.Node.Jobs.
+// A replica that finds a run lost counts it in quorumlock.Stats.Jobs, and logs it to the node's logger. After a failed
+// claim, it first checks that no other replica got the run. That check needs a quorum, and permission to call
+// quorumlock.Node.Jobs.
 //
 // A new cluster of instances (quorumlock.Options.Discover) skips the runs that were planned before it began, since an
 // earlier cluster may have run them. PostEnqueueFunc gets an error for each. It also gets one when a leader passes over

@@ -21,9 +21,9 @@
 // returned, and skips planned times that pass meanwhile. The election of a new Raft leader takes about a second, so
 // this matters for jobs that run every second.
 //
-// A replica that finds a run lost counts it in quorumlock.Stats.Jobs, and logs it to the node's logger, or else to
-// slog.Default. After a failed claim, it first checks that no other replica got the run. That check needs a quorum, and
-// permission to call quorumlock.Node.Jobs.
+// A replica that finds a run lost counts it in quorumlock.Stats.Jobs, and logs it to the node's logger. After a failed
+// claim, it first checks that no other replica got the run. That check needs a quorum, and permission to call
+// quorumlock.Node.Jobs.
 //
 // A new cluster of instances (quorumlock.Options.Discover) skips the runs that were planned before it began, since an
 // earlier cluster may have run them. That includes the immediate start of an interval job, until the next multiple of

@@ -37,7 +37,7 @@
 //
 // Take care when you move a lock from Redis to a quorumlock cluster. A cluster's tokens start at the time of its
 // bootstrap. If Redis granted the lock after that bootstrap, its token is higher than the cluster's. A database that
-// has seen that token then rejects the cluster's tokens as stale.
+// has seen that token then rejects the cluster's tokens as stale, until you call quorumlock.Admin.RaiseTokens.
 //
 // # Permissions
 //

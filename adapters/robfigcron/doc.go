@@ -18,9 +18,9 @@
 // If a replica claims a run and dies, no replica runs it. If no quorum responds within Options.Patience, the replica
 // abandons the run, and it may be lost.
 //
-// A replica that finds a run lost counts it in quorumlock.Stats.Jobs, and logs it to the node's logger, or else to
-// slog.Default. After a failed claim, it first checks that no other replica got the run. That check needs a quorum, and
-// permission to call quorumlock.Node.Jobs.
+// A replica that finds a run lost counts it in quorumlock.Stats.Jobs, and logs it to the node's logger. After a failed
+// claim, it first checks that no other replica got the run. That check needs a quorum, and permission to call
+// quorumlock.Node.Jobs.
 //
 // A new cluster of instances (quorumlock.Options.Discover) skips the runs that were planned before it began, since an
 // earlier cluster may have run them. Options.OnError gets an error for each.

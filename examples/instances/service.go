@@ -42,7 +42,7 @@ func (in *instance) serve(ctx context.Context) error {
 			}
 		})
 	}
-	running.Wait() // before Shutdown, which would cancel a cron run that is about to finish
+	running.Wait()
 
 	deadline, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()

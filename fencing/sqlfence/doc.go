@@ -1,14 +1,12 @@
 // Package sqlfence lets a SQL database reject writes from a holder that lost its lock. It admits a fencing token inside
 // the transaction that writes.
 //
-//	tx, err := db.BeginTx(ctx, nil)
-//	...
-//	defer tx.Rollback()
-//	if err := fence.Admit(ctx, tx, "invoice/4711", token); err != nil {
-//		return err // matches fencing.ErrStale if a newer token was admitted
-//	}
-//	// read, decide and write in tx
-//	return tx.Commit()
+//	return fence.Transact(ctx, db, nil, func(tx *sql.Tx) error {
+//		if err := fence.Admit(ctx, tx, "invoice/4711", token); err != nil {
+//			return err // matches fencing.ErrStale if a newer token was admitted
+//		}
+//		return pay(ctx, tx) // reads, decides and writes in tx
+//	})
 //
 // For a transaction of pgx, call [AdmitPgx] instead. What this page says of Admit in PostgreSQL applies to it too.
 //
