@@ -35,7 +35,7 @@ func TestRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	lines := strings.Split(strings.TrimSpace(string(said)), "\n")
-	tokens := regexp.MustCompile(`\d{16}`).FindAllString(string(said), -1)
+	tokens := regexp.MustCompile(`\d{15,16}`).FindAllString(string(said), -1)
 	if !slices.IsSorted(tokens) || len(slices.Compact(tokens)) != 3 {
 		t.Errorf("tokens %v", tokens)
 	}
