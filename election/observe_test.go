@@ -57,7 +57,7 @@ func TestObserveFollowsAResumedLeader(t *testing.T) {
 		term, err := election.Campaign(simtest.Soon(t), former, "lead", election.Value("a"))
 		require.NoError(t, err)
 		late := observing(t, l.Node(2)) // it learns of the leader from the snapshot
-		go func() { // the leader's work has ended
+		go func() {                     // the leader's work has ended
 			<-term.Done()
 			_ = term.Resign(t.Context())
 		}()
