@@ -98,7 +98,7 @@ func waitForJobs(ctx context.Context, group *errgroup.Group) error {
 	case err := <-done:
 		return err
 	case <-time.After(drainTimeout + time.Second):
-		return fmt.Errorf("app: a job is still running after its context ended: %w. Serve waits %v for jobs, so an election.Drain must be shorter",
-			context.Cause(ctx), drainTimeout)
+		return fmt.Errorf("app: a job is still running %v after its context ended: %w. It must obey that context, and any election.Drain must be shorter",
+			drainTimeout, context.Cause(ctx))
 	}
 }

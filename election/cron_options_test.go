@@ -121,6 +121,31 @@ func TestShutdownLetsARunDrain(t *testing.T) {
 	}
 }
 
+func TestDrainLeavesOtherWorkItsTime(t *testing.T) {
+	withJob(t, func(t *testing.T, _ *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
+		j.work = takes(time.Hour)
+		stop := j.start(eachMinute, nil, nodes[0])
+		var running sync.WaitGroup
+		defer running.Wait()
+		running.Go(func() {
+			_ = nodes[0].Do(t.Context(), "other", func(ctx context.Context, _ fencing.Token) error {
+				<-ctx.Done()
+				simtest.Elapse(2 * time.Second)
+				return nil
+			})
+		})
+		advanceTo(62)
+		running.Go(stop)
+		synctest.Wait()
+
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		require.NoError(t, nodes[0].Shutdown(ctx))
+		_, err := nodes[1].TryAcquire(t.Context(), "other")
+		require.NoError(t, err)
+	})
+}
+
 func TestDrainOfZeroCancelsARunAtOnce(t *testing.T) {
 	withJob(t, func(t *testing.T, _ *simtest.Sim, j *cronJob, nodes []*quorumlock.Node) {
 		j.work = takes(5 * time.Second)

@@ -32,7 +32,9 @@ func (g *shutdownGuard) begin(cronCtx context.Context, r *jobRunner, hold *quoru
 		ctx, cancel := hold.Context(ctx)
 		defer cancel()
 		if cronCtx.Err() != nil {
-			g.awaitDrain(ctx, m.WorkDeadline())
+			limit, stop := m.TimeForHook()
+			defer stop()
+			g.awaitDrain(ctx, limit.Done())
 		}
 		select {
 		case a := <-g.running:
@@ -48,6 +50,7 @@ func (g *shutdownGuard) begin(cronCtx context.Context, r *jobRunner, hold *quoru
 }
 
 // awaitDrain waits until the attempt has finished or its drain is over, or until Shutdown has no more time for work.
+// ctx also ends with the quorum, which only the claim needs.
 func (g *shutdownGuard) awaitDrain(ctx context.Context, outOfTime <-chan struct{}) {
 	select {
 	case <-g.began:
@@ -59,7 +62,6 @@ func (g *shutdownGuard) awaitDrain(ctx context.Context, outOfTime <-chan struct{
 	select {
 	case <-g.drained:
 	case <-outOfTime:
-	case <-ctx.Done():
 	}
 }
 

@@ -157,6 +157,7 @@ func (l *termLoop) report(ctx context.Context, t *Term, termErr, err error) endi
 	case hasPanicked, termErr == nil && err != nil:
 		l.reportFailure(err)
 		return endedByFailure
+	case errors.Is(termErr, quorumlock.ErrClosed): // the program has stopped its own node
 	case errors.Is(termErr, quorumlock.ErrLost):
 		// The loss of a spread's session is logged once, and not for each key.
 		if !l.isKey || t.hold.Session().Err() == nil {

@@ -26,9 +26,10 @@ func (l *Locker) Shutdown(ctx context.Context) error {
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = time.Until(deadline) / 2
 	}
+	ofCaller := slices.DeleteFunc(slices.Collect(holdctx.Holds(ctx)), func(h holdctx.Hold) bool { return !holdctx.EndsWith(ctx, h) })
 	// ctx may be the context of a hold, which this call cancels with the cause ErrClosed. Ignore that cancellation.
 	return holdctx.IgnoreCause(ctx, quorumlock.ErrClosed, func(ctx context.Context) error {
-		return concurrently(l.shards, func(s *shard) error { return s.close(ctx, limit) })
+		return concurrently(l.shards, func(s *shard) error { return s.close(ctx, limit, ofCaller) })
 	})
 }
 
@@ -44,8 +45,8 @@ func concurrently[T any](items []T, f func(T) error) error {
 }
 
 // close releases the idle locks at once, and each of the others when its holder has finished within timeForWork.
-func (s *shard) close(ctx context.Context, timeForWork time.Duration) error {
-	idle, inUse := s.endHolds(slices.Collect(holdctx.Holds(ctx)))
+func (s *shard) close(ctx context.Context, timeForWork time.Duration, ofCaller []holdctx.Hold) error {
+	idle, inUse := s.endHolds(ofCaller)
 	defer s.stopRenewals()
 	working, cancel := context.WithTimeout(ctx, timeForWork)
 	defer cancel()

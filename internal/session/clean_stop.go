@@ -3,6 +3,7 @@ package session
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -74,11 +75,22 @@ func (s *Session) keepHoldsInUseLocked() {
 	})
 }
 
-// exemptCaller keeps a clean stop from waiting for its own caller. It covers the holds whose contexts ctx derives from, if
-// the call stops their sessions.
+// recordLateLossLocked is called when a session that has ended already is ended again with cause. If the cluster loses a
+// session whose clean stop still waits, a new cluster must apply the lock delays of the holds in use.
+func (s *Session) recordLateLossLocked(cause error) {
+	if s.deferredEnd == nil || !isCleanEnd(s.cause) || isCleanEnd(cause) {
+		return
+	}
+	for req := range s.deferredEnd.kept {
+		s.manager.guarantees.recordLossLocked(req, cause)
+	}
+}
+
+// exemptCaller keeps a clean stop from waiting for its own caller. It covers the holds that ctx ends with, if the call
+// stops their sessions. A detached context is no sign of the holder itself, which may go on in another goroutine.
 func exemptCaller(ctx context.Context, stops func(*Session) bool) {
 	for outer := range holdctx.Holds(ctx) {
-		if h, ok := outer.(*Hold); ok && stops(h.Session()) {
+		if h, ok := outer.(*Hold); ok && stops(h.Session()) && holdctx.EndsWith(ctx, h) {
 			m := h.session.manager
 			m.Mu.Lock()
 			h.ensureNotifier().holderStops = true
@@ -94,9 +106,8 @@ const minTimeForWork = 200 * time.Millisecond
 
 // A timeForWork limits how long a clean stop waits for the holds in use.
 type timeForWork struct {
-	ctx context.Context // the wait ends with it
-	// earliestEnd may prolong the wait. It is set by the first wait, so that it counts from the cancellation of the work.
-	earliestEnd func() time.Time
+	ctx         context.Context // the wait ends with it
+	earliestEnd time.Time       // but not before this time
 }
 
 // newTimeForWork gives the work half of the time until the caller's deadline, since the stop needs the rest. Without a
@@ -106,22 +117,40 @@ func (m *Manager) newTimeForWork(ctx context.Context, ttl time.Duration) (*timeF
 	if deadline, ok := proc.CallerDeadline(ctx); ok {
 		limit = time.Until(deadline) / 2
 	}
+	least := minTimeForWork
+	if limit > 0 { // a caller whose deadline is still to come may rely on it
+		least = min(least, limit)
+	}
 	ctx, cancel := m.Clock.WithTimeout(ctx, limit)
-	return &timeForWork{ctx, sync.OnceValue(func() time.Time { return m.Clock.Now().Add(minTimeForWork) })}, cancel
+	return &timeForWork{ctx: ctx, earliestEnd: m.Clock.Now().Add(least)}, cancel
 }
 
-// BeginStop must precede the Shutdown or Detach of the manager's node, and gets the context of that call. It sets one
-// time limit for the work in both tiers. The caller must call end after the stop.
+// A nodeStop is a call of Shutdown or Detach.
+type nodeStop struct {
+	ctx context.Context // the caller's, without the extra time that the handover gets
+	// timeForWork is shared by both tiers. It begins with the first wait, so the hooks of BeforeShutdown do not use it up.
+	timeForWork func() *timeForWork
+}
+
+// ExemptCaller keeps the stop of the manager's node from waiting for the holds that ctx ends with.
+func (m *Manager) ExemptCaller(ctx context.Context) { exemptCaller(ctx, m.isOfNode) }
+
+// BeginStop must precede the Shutdown or Detach of the manager's node, and gets the context of that call. The caller must
+// call end after the stop.
 func (m *Manager) BeginStop(ctx context.Context) (end func()) {
-	exemptCaller(ctx, m.isOfNode)
-	limit, cancel := m.newTimeForWork(ctx, m.SessionTTL)
-	m.timeForWork.Store(limit)
+	ctx, cancel := context.WithCancel(ctx)
+	m.stop.Store(&nodeStop{ctx: ctx, timeForWork: sync.OnceValue(func() *timeForWork {
+		limit, _ := m.newTimeForWork(ctx, m.SessionTTL) // end cancels its parent
+		return limit
+	})})
 	return cancel
 }
 
-// WorkDeadline returns a channel that is closed when the time that BeginStop has set is over. It is for the hooks of
-// BeforeShutdown.
-func (m *Manager) WorkDeadline() <-chan struct{} { return m.timeForWork.Load().ctx.Done() }
+// TimeForHook returns a context that ends when a hook of BeforeShutdown should stop waiting for the program's work.
+func (m *Manager) TimeForHook() (context.Context, context.CancelFunc) {
+	limit, cancel := m.newTimeForWork(m.stop.Load().ctx, m.SessionTTL)
+	return limit.ctx, cancel
+}
 
 // isOfNode reports whether s belongs to the node of this manager of the strict tier.
 func (m *Manager) isOfNode(s *Session) bool { return s.manager.strictManager() == m }
@@ -129,14 +158,18 @@ func (m *Manager) isOfNode(s *Session) bool { return s.manager.strictManager() =
 // strictManager returns the manager of the node's strict tier, which may be m itself.
 func (m *Manager) strictManager() *Manager { return cmp.Or(m.strict, m) }
 
-// awaitWorkAtStop is awaitWork within the time that BeginStop has set. A node that takes no locks for the program stops
-// without BeginStop, and has nothing to wait for.
-func (s *Session) awaitWorkAtStop(ctx context.Context) error {
-	if limit := s.manager.strictManager().timeForWork.Load(); limit != nil {
-		return s.awaitWork(ctx, limit)
+// awaitWorkAtStop is awaitWork for the stop of the node. It waits even without a quorum, since the program may exit as soon
+// as the stop returns. A node that takes no locks for the program stops without BeginStop, and has nothing to wait for.
+func (s *Session) awaitWorkAtStop() error {
+	if stop := s.manager.strictManager().stop.Load(); stop != nil {
+		return s.awaitWork(context.Background(), stop.timeForWork())
 	}
 	return nil
 }
+
+// errStillInUse follows the name of a lock.
+var errStillInUse = errors.New("is left to expire: its function has not returned, " +
+	"or its holder has not called Release, Resign or the cancel function of Hold.Context")
 
 // awaitWork waits until no hold of a closed session is in use. It returns an error if the time runs out, or ctx ends.
 func (s *Session) awaitWork(ctx context.Context, limit *timeForWork) error {
@@ -147,12 +180,11 @@ func (s *Session) awaitWork(ctx context.Context, limit *timeForWork) error {
 	if d == nil {
 		return nil
 	}
-	earliestEnd := limit.earliestEnd()
 	select {
 	case <-d.over:
 	case <-ctx.Done():
 	case <-limit.ctx.Done():
-		m.Sleep(max(m.Clock.Until(earliestEnd), 0), d.over, ctx.Done())
+		m.Sleep(max(m.Clock.Until(limit.earliestEnd), 0), d.over, ctx.Done())
 	}
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
@@ -163,7 +195,7 @@ func (s *Session) awaitWork(ctx context.Context, limit *timeForWork) error {
 	for req := range d.kept {
 		first = min(cmp.Or(first, req.name), req.name)
 	}
-	m.Log.Warn("work still runs under a lock, which is left to expire", "lock", first, "locks", len(d.kept))
-	err := fmt.Errorf("quorumlock: lock %q is left to expire, because its holder has neither returned nor released it", first)
+	err := fmt.Errorf("quorumlock: lock %q %w", first, errStillInUse)
+	m.Log.Warn("a lock is still in use", "lock", first, "locks", len(d.kept), "err", err)
 	return errs.WithContext(err, cmp.Or(limit.ctx.Err(), ctx.Err()))
 }

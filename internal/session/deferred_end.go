@@ -43,6 +43,14 @@ func (s *Session) expireAfterLocked(limit time.Duration) {
 	}
 }
 
+// cancelExpiryLocked undoes expireAfterLocked.
+func (s *Session) cancelExpiryLocked() {
+	if d := s.deferredEnd; d != nil && d.timer != nil {
+		d.timer.Stop()
+		d.timer = nil
+	}
+}
+
 // endUseLocked records that the holder of a lost hold has finished with it.
 func (lr *lockRequest) endUseLocked() {
 	for _, p := range lr.lockSetParts() {
@@ -87,10 +95,8 @@ func (s *Session) completeEndLocked(cause error) {
 	if d == nil {
 		return
 	}
+	s.cancelExpiryLocked()
 	s.deferredEnd = nil
-	if d.timer != nil {
-		d.timer.Stop()
-	}
 	close(d.over)
 	if s.manager.ErrLocked() == nil && !s.awaitingTakeover {
 		s.manager.proposeEndLocked(s, cause)

@@ -9,8 +9,8 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
-// CheckSelfWait returns an error if an acquire would wait for a hold that ctx ends with. Such a call can never succeed:
-// ctx is canceled before the lock is free. m must be the manager of the strict tier.
+// CheckSelfWait returns an error if an acquire would wait for a hold that ctx ends with. ctx is canceled before the lock is
+// free, so only a Downgrade or a Resize from elsewhere could let the call succeed. m must be the manager of the strict tier.
 func (m *Manager) CheckSelfWait(ctx context.Context, r *AcquireArgs) error {
 	permits := r.Options.Permits
 	var counted []*Hold // a hold has a context for each call of Context

@@ -82,12 +82,12 @@ func (c stopCase) take(t *testing.T, suffix string) *quorumlock.Hold {
 	return h
 }
 
-func (c stopCase) stopWithin(t *testing.T, limit time.Duration) <-chan error {
+func stopInBackground(t *testing.T, stop func(context.Context) error, limit time.Duration) <-chan error {
 	stopped := make(chan error, 1)
 	go func() {
 		ctx, cancel := context.WithTimeout(t.Context(), limit)
 		defer cancel()
-		stopped <- c.stop(ctx)
+		stopped <- stop(ctx)
 	}()
 	synctest.Wait()
 	return stopped
@@ -119,7 +119,7 @@ func TestCleanStopKeepsEachLockUntilItsHolderHasFinished(t *testing.T) {
 		_, cancelSecond := canceled.Context(t.Context())
 		held, _ := last.Context(t.Context())
 
-		stopped := c.stopWithin(t, 10*ttl)
+		stopped := stopInBackground(t, c.stop, 10*ttl)
 		require.ErrorIs(t, context.Cause(held), c.cause)
 		c.requireFreeWithin(t, idle, time.Second)
 
@@ -162,7 +162,7 @@ func TestCleanStopKeepsHalfOfItsTimeForTheRest(t *testing.T) {
 	forEachStop(t, func(t *testing.T, c stopCase) {
 		_, _ = c.take(t, "").Context(t.Context())
 		start := time.Now()
-		require.ErrorIs(t, <-c.stopWithin(t, 4*time.Second), context.DeadlineExceeded)
+		require.ErrorIs(t, <-stopInBackground(t, c.stop, 4*time.Second), context.DeadlineExceeded)
 		require.InDelta(t, 2*time.Second, time.Since(start), float64(time.Second/2))
 	})
 }
@@ -179,6 +179,20 @@ func TestCleanStopDoesNotWaitForItsCaller(t *testing.T) {
 	})
 }
 
+// The holder has started the stop in another goroutine, and goes on working.
+func TestCleanStopWaitsForTheOriginOfADetachedContext(t *testing.T) {
+	forEachStop(t, func(t *testing.T, c stopCase) {
+		h := c.take(t, "")
+		held, finish := h.Context(t.Context())
+		stopped := make(chan error)
+		go func() { stopped <- c.stop(context.WithoutCancel(held)) }()
+		simtest.Elapse(time.Second)
+		c.requireTaken(t, h)
+		finish()
+		require.NoError(t, <-stopped)
+	})
+}
+
 func TestCleanStopWithdrawsItsWaitsAtOnce(t *testing.T) {
 	forEachStop(t, func(t *testing.T, c stopCase) {
 		_, cancel := c.take(t, "").Context(t.Context())
@@ -187,7 +201,7 @@ func TestCleanStopWithdrawsItsWaitsAtOnce(t *testing.T) {
 		waiting := simtest.InBackground(func() (*quorumlock.Hold, error) { return c.acquire(t.Context(), []string{name}) })
 		simtest.AwaitWaiters(t, c.other, name, 1)
 
-		stopped := c.stopWithin(t, 10*ttl)
+		stopped := stopInBackground(t, c.stop, 10*ttl)
 		require.ErrorIs(t, (<-waiting).Err, c.cause)
 		require.NoError(t, first.Release(t.Context()))
 		c.requireFreeWithin(t, first, time.Second)
@@ -237,13 +251,13 @@ func TestClosedSessionKeepsItsLockDelays(t *testing.T) {
 			c := stopCase{stopper: stopper{acquire: s.AcquireAll, stop: s.Close}, other: nodes[2], names: []string{name}}
 			delayed, err := s.Acquire(simtest.Soon(t), name+"/delayed", quorumlock.LockDelay(time.Minute))
 			require.NoError(t, err)
-			inUse := delayed
+			busy := delayed
 			if option != nil {
-				inUse = c.take(t, "")
+				busy = c.take(t, "")
 			}
-			_, _ = inUse.Context(t.Context())
+			inUse(t, busy)
 
-			require.ErrorIs(t, <-c.stopWithin(t, time.Second), context.DeadlineExceeded)
+			require.ErrorIs(t, <-stopInBackground(t, c.stop, time.Second), context.DeadlineExceeded)
 			simtest.Elapse(time.Minute)
 			c.requireTaken(t, delayed)
 			c.requireFreeWithin(t, delayed, ttl)
