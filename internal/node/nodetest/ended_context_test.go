@@ -43,8 +43,12 @@ func requireHandover(t *testing.T, leaving, staying *quorumlock.Node, delay time
 		simtest.Acquired(t, leaving, tier+"released")
 		kept = append(kept, simtest.Acquired(t, staying, tier+"kept"))
 	}
-	_, err := election.Campaign(simtest.Soon(t), leaving, "singleton")
+	term, err := election.Campaign(simtest.Soon(t), leaving, "singleton")
 	require.NoError(t, err)
+	go func() { // the leader's work obeys its term
+		<-term.Done()
+		_ = term.Resign(t.Context())
+	}()
 
 	require.NoError(t, shutDownCanceled(t, leaving, delay))
 

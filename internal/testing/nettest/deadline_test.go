@@ -52,6 +52,7 @@ func contextCalls(n *quorumlock.Node, name string, peer uint64) map[string][]any
 		"Admin.ReplaceReplica": {quorumlock.Replacement{Dead: 8, ID: 9, Address: address}},
 		"Admin.ForceRelease":   {name, token, audit}, "Admin.ForceClose": {id, audit}, "Admin.RequestYield": {name, audit},
 		"Admin.Resize": {name, 2}, "Admin.Members": {}, "Admin.CheckQuorum": {}, "Admin.ForgetJob": {job}, "Admin.Backup": {io.Discard},
+		"Admin.RaiseTokens": {audit},
 
 		"Node.AddReplica": {9, address}, "Node.RemoveReplica": {8}, "Node.TransferLeadership": {peer}, "Node.ReplaceReplica": {8, 9, address},
 		"Node.ForceRelease": {name, token, "ops", "test"}, "Node.ForceClose": {id, "ops", "test"}, "Node.RequestYield": {name, "ops", "test"},
@@ -163,8 +164,12 @@ func callFrozenPeer(t *testing.T, p frozenPeer, final string) {
 	fastNames := namesInSlot(shard.SlotOf(frozenSlot))
 	var calls []func()
 	for _, row := range slices.Sorted(maps.Keys(contextCalls(nil, "", 0))) {
-		if !slices.Contains(finalCalls, row) {
-			calls = append(calls, p.prepare(t, row, row), p.prepare(t, row, fastNames()))
+		if slices.Contains(finalCalls, row) {
+			continue
+		}
+		calls = append(calls, p.prepare(t, row, row))
+		if takesElection := row == "election.Campaign" || row == "election.Run" || strings.HasPrefix(row, "Term."); !takesElection {
+			calls = append(calls, p.prepare(t, row, fastNames()))
 		}
 	}
 	last := p.prepare(t, final, "")
