@@ -38,17 +38,18 @@ func (d Dialect) String() string {
 // which lets a transaction detect that its repeatable-read snapshot is outdated: see snapshot.go.
 type statements struct {
 	quotedTable   string
-	schema        string
+	create        string
 	selectNothing string // returns no rows; fails if the table is missing
 	upsert        string // stores the token unless the stored one is higher; locks the row either way
 	read          string // reads the current token, under the upsert's row lock
 	lockRows      string // MySQL: creates or locks a resource's token row and counter row, without changing existing ones
 	readRows      string // MySQL: reads those rows from the transaction's snapshot
 	setCounter    string // MySQL: updates the counter row
-	mergeHidden   string // PostgreSQL, for a name without a schema: copies tokens from tables later in the search_path
 	setTimeouts   string // PostgreSQL: lowers the timeouts for the transaction
 	hasWaitedLong string // PostgreSQL: the condition for a long wait
 	timedUpsert   string // PostgreSQL: the upsert, which fails after a long wait
+
+	usesSearchPath bool // PostgreSQL: the table's name has no schema
 }
 
 // Resource names are stored as bytes in every dialect. Depending on its collation, a text column ignores case or
@@ -84,7 +85,7 @@ func (d Dialect) statements(table string) statements {
 	quote := `"`
 	switch d {
 	case PostgreSQL:
-		s.schema = `CREATE TABLE IF NOT EXISTS %s (
+		s.create = `CREATE TABLE IF NOT EXISTS %s (
 	resource BYTEA NOT NULL PRIMARY KEY,
 	token BIGINT NOT NULL
 )`
@@ -93,14 +94,14 @@ func (d Dialect) statements(table string) statements {
 	case MySQL:
 		quote = "`"
 		// 512 bytes fit an index key of every InnoDB row format.
-		s.schema = `CREATE TABLE IF NOT EXISTS %s (
+		s.create = `CREATE TABLE IF NOT EXISTS %s (
 	resource VARBINARY(512) NOT NULL PRIMARY KEY,
 	token BIGINT NOT NULL
 ) ENGINE = InnoDB`
 		s.upsert = upsertMySQL
 		s.read = readMySQL
 	case SQLite:
-		s.schema = `CREATE TABLE IF NOT EXISTS %s (
+		s.create = `CREATE TABLE IF NOT EXISTS %s (
 	resource BLOB NOT NULL PRIMARY KEY,
 	token INTEGER NOT NULL
 ) WITHOUT ROWID`
@@ -115,12 +116,9 @@ func (d Dialect) statements(table string) statements {
 		s.lockRows, s.readRows = fmt.Sprintf(lockRowsMySQL, name), fmt.Sprintf(readRowsMySQL, name)
 		s.setCounter = fmt.Sprintf(setCounterMySQL, name)
 	}
-	for _, text := range []*string{&s.schema, &s.selectNothing, &s.upsert, &s.read} {
+	for _, text := range []*string{&s.create, &s.selectNothing, &s.upsert, &s.read} {
 		*text = fmt.Sprintf(*text, name)
 	}
-	if usesSearchPath := d == PostgreSQL && !strings.Contains(table, "."); usesSearchPath {
-		s.schema = fmt.Sprintf(createUnlessVisiblePostgreSQL, name, s.schema)
-		s.mergeHidden = fmt.Sprintf(mergeHiddenPostgreSQL, name)
-	}
+	s.usesSearchPath = d == PostgreSQL && !strings.Contains(table, ".")
 	return s
 }

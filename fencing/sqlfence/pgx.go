@@ -62,9 +62,22 @@ func CreateTablePgx[Tag any](ctx context.Context, f *Fence, db interface {
 	if ctx == nil || db == nil {
 		return errNilForCreateTable
 	}
-	return f.createTable(func(query string) error {
-		_, err := db.Exec(ctx, query)
-		return err
+	return f.createTable(tableClient{
+		exec: func(query string) error {
+			_, err := db.Exec(ctx, query)
+			return err
+		},
+		hasRows: func(query string) (bool, error) {
+			tag, err := db.Exec(ctx, query)
+			if err != nil {
+				return false, err
+			}
+			counted, ok := any(tag).(interface{ RowsAffected() int64 })
+			if !ok {
+				return false, fmt.Errorf("the result of Exec is a %T, but must be a pgconn.CommandTag", tag)
+			}
+			return counted.RowsAffected() > 0, nil
+		},
 	})
 }
 

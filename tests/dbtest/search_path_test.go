@@ -4,14 +4,18 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"sync"
 	"testing"
 	"testing/fstest"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/pressly/goose/v3"
 	"github.com/stretchr/testify/assert"
@@ -114,16 +118,100 @@ func TestCreateTableRecoversHiddenTokens(t *testing.T) {
 	}
 }
 
-func TestCreateTableIgnoresAHiddenTableThatTheRoleCannotWrite(t *testing.T) {
-	d := openPostgres(t, pgx.QueryExecModeCacheStatement)
+func (d *database) skipAsSuperuser(t *testing.T) {
 	var isSuperuser bool
 	must(t, d.QueryRow("SELECT current_setting('is_superuser')::boolean").Scan(&isSuperuser))
 	if isSuperuser {
 		t.Skip("a superuser can write every table")
 	}
+}
+
+func TestCreateTableIgnoresAHiddenTableThatTheRoleCannotWrite(t *testing.T) {
+	d := openPostgres(t, pgx.QueryExecModeCacheStatement)
+	d.skipAsSuperuser(t)
 	own, other := d.newSchema(t), d.newSchema(t)
 	visible := d.withTableIn(t, own, nil)
 	d.withTableIn(t, other, map[string]fencing.Token{"a": 99}).exec(t, "REVOKE INSERT ON "+d.quote(d.table)+" FROM CURRENT_USER")
 	must(t, creators["CreateTable"](t, d, map[string]string{"search_path": own + "," + other}))
 	must(t, visible.admit(t, "a", 1))
+}
+
+func TestCreateTableRefusesATableThatTheRoleCannotUse(t *testing.T) {
+	d := openPostgres(t, pgx.QueryExecModeCacheStatement)
+	d.skipAsSuperuser(t)
+	own, other := d.newSchema(t), d.newSchema(t)
+	owner, settings := d.withTableIn(t, other, nil), map[string]string{"search_path": own + "," + other}
+	for _, privilege := range []string{"SELECT", "INSERT", "UPDATE"} {
+		owner.exec(t, "REVOKE "+privilege+" ON "+d.quote(d.table)+" FROM CURRENT_USER")
+		for name, create := range creators {
+			require.ErrorContains(t, create(t, d, settings), "grant SELECT, INSERT and UPDATE", "%s without %s", name, privilege)
+		}
+		owner.exec(t, "GRANT "+privilege+" ON "+d.quote(d.table)+" TO CURRENT_USER")
+	}
+	must(t, creators["CreateTable"](t, d, settings))
+}
+
+func TestCreateTableBesideAnUnrelatedTable(t *testing.T) {
+	for _, columns := range []string{"id int", "resource text, token text"} {
+		d := openPostgres(t, pgx.QueryExecModeCacheStatement)
+		own, other := d.newSchema(t), d.newSchema(t)
+		d.exec(t, "CREATE TABLE "+other+"."+d.quote(d.table)+" ("+columns+")")
+		settings := map[string]string{"search_path": own + "," + other}
+		for name, create := range creators {
+			require.ErrorContains(t, create(t, d, settings), "sqlfence.Table(", name)
+		}
+		d.withTableIn(t, own, nil)
+		for name, create := range creators {
+			require.NoError(t, create(t, d, settings), name)
+		}
+	}
+}
+
+func TestCreateTablePgxInASerializableTransaction(t *testing.T) {
+	d := openPostgres(t, pgx.QueryExecModeCacheStatement)
+	first, second := d.newSchema(t), d.newSchema(t)
+	d.withTableIn(t, second, map[string]fencing.Token{"a": 20})
+	for _, path := range []string{first, first, first + "," + second} { // no table, one and two
+		pool := d.viaPgx(t, func(config *pgx.ConnConfig) { config.RuntimeParams = map[string]string{"search_path": path} }).pool
+		must(t, pgx.BeginTxFunc(t.Context(), pool, pgx.TxOptions{IsoLevel: pgx.Serializable}, func(tx pgx.Tx) error {
+			return sqlfence.CreateTablePgx(t.Context(), d.fence, tx)
+		}))
+	}
+	refused(t, d.withTableIn(t, first, nil).admit(t, "a", 1), "a", 1, 20)
+}
+
+// withoutPLpgSQL stands for a role that may not use the language, since only a superuser can revoke that privilege.
+type withoutPLpgSQL struct{ *pgxpool.Pool }
+
+func (p withoutPLpgSQL) Exec(ctx context.Context, query string, args ...any) (pgconn.CommandTag, error) {
+	if strings.Contains(query, "DO $$") {
+		return pgconn.CommandTag{}, errors.New("permission denied for language plpgsql")
+	}
+	return p.Pool.Exec(ctx, query, args...)
+}
+
+func TestCreateTableNeedsNoPLpgSQL(t *testing.T) {
+	d := openPostgres(t, pgx.QueryExecModeCacheStatement)
+	settings := map[string]string{"search_path": d.newSchema(t)}
+	pool := d.viaPgx(t, func(config *pgx.ConnConfig) { config.RuntimeParams = settings }).pool
+	for range 2 { // the table exists the second time
+		must(t, sqlfence.CreateTablePgx(t.Context(), d.fence, withoutPLpgSQL{pool}))
+		must(t, d.postgresWith(t, settings).admit(t, "a", 1))
+	}
+}
+
+func TestDocumentedRecoveryOfTwoTablesOutlastsCreateTable(t *testing.T) {
+	const floor, foreign = 1796000000000042, 4000000000000000
+	d := openPostgres(t, pgx.QueryExecModeCacheStatement)
+	first, second := d.newSchema(t), d.newSchema(t)
+	visible, hidden := d.withTableIn(t, first, nil), d.withTableIn(t, second, map[string]fencing.Token{"a": foreign})
+	startPod := func() { must(t, creators["CreateTable"](t, d, map[string]string{"search_path": first + "," + second})) }
+	startPod()
+	for _, table := range []*database{hidden, visible} {
+		refused(t, visible.admit(t, "a", floor+1), "a", floor+1, foreign)
+		must(t, table.runScript(t, d.documented(t, "FENCING.md", 3)[2]))
+		startPod()
+	}
+	refused(t, visible.admit(t, "a", floor-1), "a", floor-1, floor)
+	must(t, visible.admit(t, "a", floor+1))
 }
