@@ -166,23 +166,27 @@ func (a *Admin) ForceClose(ctx context.Context, id sessions.ID, audit Audit) err
 }
 
 // RaiseTokens makes later fencing tokens higher than those that any cluster with a correct clock has granted so far.
-// Replicas only.
+// It returns the floor, a token between the earlier ones and the later ones. Replicas only.
 //
 // Call it if a store rejects this cluster's tokens because another cluster has written to it. Stop the other cluster
 // first. Never call it automatically after a rejection: a cluster that has been replaced would overwrite its successor.
 //
-// Holds keep their tokens, so a holder must acquire its lock again. All locks of the fast tier are lost, as when the
-// replica that grants them crashes. Other locks are not affected.
+// Holds keep their tokens, so a holder must acquire its lock again. A reader that joins earlier readers shares their
+// old token. Locks with [Linger] are recalled as by [Admin.RequestYield], and have old tokens until their process learns
+// of that. All locks of the fast tier are lost, as when the replica that grants them crashes.
+//
+// With Options.Discover, the floor comes from the time on which most instances agree. Otherwise it comes from this
+// replica's clock.
 //
 // The error matches ErrInvalid, ErrClosed, or ErrFormat if a replica's release is too old. If ctx ends first, the error
 // matches ctx's error, and only some tokens may have been raised (see [ErrNoQuorum]).
-func (a *Admin) RaiseTokens(ctx context.Context, audit Audit) error {
+func (a *Admin) RaiseTokens(ctx context.Context, audit Audit) (floor fencing.Token, err error) {
 	if err := cmp.Or(check.Context(ctx), check.Audit(audit)); err != nil {
-		return err
+		return 0, err
 	}
 	operator, err := a.node.impl().Operator()
 	if err != nil {
-		return err
+		return 0, err
 	}
 	return operator.RaiseTokens(ctx, audit)
 }

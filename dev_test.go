@@ -43,7 +43,8 @@ func TestDevTokensGrowButStayBelowProduction(t *testing.T) {
 		t.Cleanup(func() { _ = node.Close() })
 		check(node)
 		if run == 0 {
-			require.NoError(t, node.Admin().RaiseTokens(ctx, quorumlock.Audit{By: "developer", Reason: "test"}))
+			_, err := node.Admin().RaiseTokens(ctx, quorumlock.Audit{By: "developer", Reason: "test"})
+			require.NoError(t, err)
 			check(node)
 			require.NoError(t, node.Admin().Backup(ctx, &backup))
 		}

@@ -109,7 +109,14 @@ func (h *handler) serveAction(resp *responder, kind Kind) error {
 	}
 	ctx, cancel := context.WithTimeout(resp.r.Context(), actionTimeout)
 	defer cancel()
-	err = h.perform(ctx, a)
+	done := api.Done{Done: string(kind)}
+	if kind == RaiseTokens {
+		var floor fencing.Token
+		floor, err = h.node.Admin().RaiseTokens(ctx, a.Audit)
+		done.Floor = floor.String()
+	} else {
+		err = h.perform(ctx, a)
+	}
 	switch {
 	case kind.changesMembers() && errors.Is(err, quorumlock.ErrUnfinished):
 		// api.Done is also the response to an unfinished action. It is sent as JSON, which needs no page template.
@@ -118,7 +125,7 @@ func (h *handler) serveAction(resp *responder, kind Kind) error {
 	case err != nil:
 		return err
 	case resp.wantsJSON:
-		resp.writePage(http.StatusOK, page{}, api.Done{Done: string(kind)})
+		resp.writePage(http.StatusOK, page{}, done)
 		return nil
 	}
 	// Redirect to another page, so that a reload does not repeat the action.
@@ -146,8 +153,6 @@ func (h *handler) perform(ctx context.Context, a Action) error {
 		return h.node.Admin().TransferLeadership(ctx, a.Replica, a.Groups...)
 	case ForgetJob:
 		return h.node.Admin().ForgetJob(ctx, a.Name)
-	case RaiseTokens:
-		return h.node.Admin().RaiseTokens(ctx, a.Audit)
 	case AddReplica:
 		return h.node.Admin().AddReplica(ctx, a.Replica, a.Address)
 	case RemoveReplica:

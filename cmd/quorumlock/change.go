@@ -38,7 +38,7 @@ var (
 	forceReleaseAction = adminAction{"force-release", "force-release", []string{"name", "token"}, "the hold was force-released"}
 	yieldAction        = adminAction{"yield", "request-yield", []string{"name"}, ""}
 	closeSessionAction = adminAction{"close-session", "force-close", []string{"session"}, "the session was closed and its locks were released"}
-	raiseTokensAction  = adminAction{"raise-tokens", "raise-tokens", nil, "locks that are granted from now on have higher tokens"}
+	raiseTokensAction  = adminAction{"raise-tokens", "raise-tokens", nil, "the tokens were raised"}
 )
 
 func (t *tool) forceRelease() func(context.Context, []string) error {
@@ -76,7 +76,11 @@ func (t *tool) addAdminFlags() func(context.Context, adminAction, []string) erro
 		if err != nil {
 			return err
 		}
-		return t.printResult(result, fmt.Sprintf("done: %s: %s\n", api.Printable(truncate(result.Done)), a.doneMessage))
+		message := a.doneMessage
+		if result.Floor != "" {
+			message += " to the floor " + api.Printable(truncate(result.Floor))
+		}
+		return t.printResult(result, fmt.Sprintf("done: %s: %s\n", api.Printable(truncate(result.Done)), message))
 	}
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -21,9 +22,12 @@ func TestRaiseTokens(t *testing.T) {
 		foreign := time.Now().UnixMicro()
 		code, out, errs := tried(t, "raise-tokens", "-url", url)
 		require.Zero(t, code, errs)
-		require.Contains(t, out, "done: raise-tokens")
+		var floor int64
+		_, err := fmt.Sscanf(out, "done: raise-tokens: the tokens were raised to the floor %d", &floor)
+		require.NoError(t, err, out)
+		require.Greater(t, floor, foreign)
 		hold, err := n.Acquire(soon(t), "a")
 		require.NoError(t, err)
-		require.Greater(t, int64(hold.Token()), foreign)
+		require.Greater(t, int64(hold.Token()), floor)
 	})
 }

@@ -134,6 +134,9 @@ type Done struct {
 	// still has the lock, "lost" if they are gone and the lock is in its lock delay, and otherwise "released". It is
 	// "unknown" if the tool could not tell.
 	Outcome string `json:"outcome,omitempty"`
+
+	// Set only by "raise-tokens": the token to which the cluster's tokens were raised.
+	Floor string `json:"floor,omitempty"`
 }
 
 // Locks are locks.json: a page of the locks in use, by name.

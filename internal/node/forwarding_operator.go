@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
@@ -78,8 +79,12 @@ func (o forwardingOperator) ForceClose(ctx context.Context, id sessions.ID, audi
 	return o.forward(ctx, forwardedCall{Method: methodClose, Session: [3]uint64{id.Replica, id.Epoch, id.Seq}, By: audit.By, Reason: audit.Reason}, io.Discard)
 }
 
-func (o forwardingOperator) RaiseTokens(ctx context.Context, audit locktype.Audit) error {
-	return o.forward(ctx, forwardedCall{Method: methodRaise, By: audit.By, Reason: audit.Reason}, io.Discard)
+func (o forwardingOperator) RaiseTokens(ctx context.Context, audit locktype.Audit) (fencing.Token, error) {
+	var floor strings.Builder
+	if err := o.forward(ctx, forwardedCall{Method: methodRaise, By: audit.By, Reason: audit.Reason}, &floor); err != nil {
+		return 0, err
+	}
+	return fencing.ParseToken(floor.String())
 }
 
 func (o forwardingOperator) Backup(ctx context.Context, w io.Writer) error {
@@ -121,7 +126,7 @@ func (h *hostedReplica) Call(ctx context.Context, call json.RawMessage, out io.W
 		if err := check.Audit(audit); err != nil {
 			return err
 		}
-		return o.RaiseTokens(ctx, audit)
+		return h.raiseTokens(ctx, audit, out)
 	case methodEndDelays:
 		return backup.EndDelays(ctx, h.local, c.Holds)
 	case methodExpireClients:
@@ -132,4 +137,19 @@ func (h *hostedReplica) Call(ctx context.Context, call json.RawMessage, out io.W
 		return o.Backup(ctx, out)
 	}
 	return fmt.Errorf("%w: the leader's instance is of an older version, which does not know the call %.64q: upgrade it", errs.ErrFormat, c.Method)
+}
+
+// raiseTokens raises the tokens to the time on which most instances agree, and writes the floor to out.
+func (h *hostedReplica) raiseTokens(ctx context.Context, audit locktype.Audit, out io.Writer) error {
+	select {
+	case <-h.host.ClocksCompared():
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	floor, err := h.local.RaiseTokens(ctx, audit, h.host.ClockLead)
+	if err != nil {
+		return err
+	}
+	_, err = io.WriteString(out, floor.String())
+	return err
 }

@@ -22,13 +22,14 @@ import (
 type hostedReplica struct {
 	*Replica
 	node  *Node
+	host  *discovery.Instance
 	links context.Context // see discovery.ReplicaConfig.Links
 
 	mayServe func() bool // see discovery.ReplicaConfig.MayServe
 }
 
-// openHosted starts a replica for an instance with the configuration c.
-func openHosted(c Config, cfg discovery.ReplicaConfig, open Opener) (discovery.Replica, error) {
+// openHosted starts a replica for the instance host, with the configuration c.
+func openHosted(host *discovery.Instance, c Config, cfg discovery.ReplicaConfig, open Opener) (discovery.Replica, error) {
 	own := Config{Process: c.Process, Grace: c.Grace, claimsFrom: cfg.ClaimsFrom, guardLink: cfg.GuardLink, maxRemoteTTL: c.Process.MaxRemoteTTL()}
 	own.Process.ReplicaID, own.Process.Log, own.Process.Scheduling = cfg.Engine.ReplicaID, cfg.Engine.Logger, c.Process.Scheduling.Fresh()
 	n, r, err := startReplica(own, cfg.Engine, open, cfg.Restore)
@@ -36,7 +37,7 @@ func openHosted(c Config, cfg discovery.ReplicaConfig, open Opener) (discovery.R
 		return nil, err
 	}
 	r.Roster.RecordHistory()
-	return &hostedReplica{r, n, cfg.Links, cfg.MayServe}, nil
+	return &hostedReplica{r, n, host, cfg.Links, cfg.MayServe}, nil
 }
 
 func (h *hostedReplica) RaftState() report.RaftState {

@@ -34,9 +34,10 @@ type Instance struct {
 func OpenInstance(c Config, discover func(context.Context) ([]string, error), engineCfg replica.Config, open Opener) (*Node, error) {
 	var cl *client.InstanceClient
 	var former *formerHolds
+	var d *discovery.Instance
 	d, err := discovery.New(discovery.Config{
 		Process: c.Process, Discover: discover, Grace: c.Grace, Engine: engineCfg,
-		OpenReplica: func(cfg discovery.ReplicaConfig) (discovery.Replica, error) { return openHosted(c, cfg, open) },
+		OpenReplica: func(cfg discovery.ReplicaConfig) (discovery.Replica, error) { return openHosted(d, c, cfg, open) },
 		Client: discovery.Client{
 			OnClusterAbandoned: func() { former.abandonCluster() },
 			Holds:              func(grace time.Duration) ([]string, backup.Holds) { return former.report(grace) },

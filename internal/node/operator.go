@@ -24,7 +24,7 @@ type Operator interface {
 	TransferLeadership(ctx context.Context, target uint64, groups []int) error
 	ForceRelease(ctx context.Context, name string, token fencing.Token, audit locktype.Audit) error
 	ForceClose(ctx context.Context, id sessions.ID, audit locktype.Audit) error
-	RaiseTokens(ctx context.Context, audit locktype.Audit) error
+	RaiseTokens(ctx context.Context, audit locktype.Audit) (fencing.Token, error)
 	Backup(ctx context.Context, w io.Writer) error
 }
 
@@ -70,8 +70,8 @@ func (o localOperator) ForceClose(ctx context.Context, id sessions.ID, audit loc
 	return err
 }
 
-func (o localOperator) RaiseTokens(ctx context.Context, audit locktype.Audit) error {
-	return o.replica.local.RaiseTokens(ctx, audit)
+func (o localOperator) RaiseTokens(ctx context.Context, audit locktype.Audit) (fencing.Token, error) {
+	return o.replica.local.RaiseTokens(ctx, audit, o.node.ClockLead)
 }
 
 func (o localOperator) Backup(ctx context.Context, w io.Writer) error {

@@ -4,6 +4,7 @@ import (
 	"database/sql"
 	"os"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -110,5 +111,18 @@ func TestDocumentedRecoveryLowersOnlyForeignTokens(t *testing.T) {
 			must(t, d.admit(t, resource, raised))
 		}
 		refused(t, d.admit(t, "own", raised+4), "own", raised+4, raised+5)
+	})
+}
+
+// The cluster's own tokens may have passed the token that the operator takes for a foreign one.
+func TestDocumentedRecoveryKeepsTokensNearTheFloor(t *testing.T) {
+	const floor = 1796000000000042
+	on(t, func(t *testing.T, d *database) {
+		must(t, d.admit(t, "own", floor+100))
+		recovery := d.documented(t, "FENCING.md", 3)[2]
+		for _, foreign := range []int64{floor - 1, floor, floor + 50} {
+			must(t, d.runScript(t, strings.ReplaceAll(recovery, "4000000000000000", strconv.FormatInt(foreign, 10))))
+			refused(t, d.admit(t, "own", floor+99), "own", floor+99, floor+100)
+		}
 	})
 }

@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -16,36 +19,39 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// RaiseTokens raises the token counter of each group to the clock, and makes the slots of the fast tier continue from there.
+// RaiseTokens raises the token counter of each group to the clock, and returns that floor. It makes cached locks and the slots
+// of the fast tier continue from there. clockLead returns by how much this process's wall clock is known to be ahead.
 // See docs/design/tokens-and-backup.md, "An operator raises the counter".
-func (r *Replica) RaiseTokens(ctx context.Context, audit locktype.Audit) error {
+func (r *Replica) RaiseTokens(ctx context.Context, audit locktype.Audit, clockLead func() time.Duration) (fencing.Token, error) {
 	if err := r.Manager.Ready(ctx); err != nil { // a pending restore must set the counter first
-		return err
+		return 0, err
 	}
 	r.Sleep(session.MaxTokenAhead, ctx.Done()) // the clock passes the other cluster's tokens
-	floor, err := r.commonTokenFloor(ctx)
+	floor, err := r.commonTokenFloor(ctx, r.Clock.Now().Add(-clockLead()))
 	if err != nil {
-		return err
+		return 0, err
 	}
 	err = proc.Parallel(r.Groups, func(g *Group) error {
 		const nameInErrors = ""
 		return g.Call(ctx, nameInErrors, wire.Command{Op: wire.AdvanceTokens, Extras: &wire.Extras{Token: floor}})
 	})
 	if err != nil {
-		return err
+		return 0, err
 	}
 	r.Log.Warn("an operator has raised the fencing tokens", "token", floor)
 	for slot := range shard.Slots {
 		if err := r.revokeSlotUpTo(ctx, slot, floor, audit); err != nil {
-			return err
+			return 0, err
 		}
 	}
-	return nil
+	if err := proc.Parallel(r.Groups, func(g *Group) error { return recallCachedLocksUpTo(ctx, g, floor, audit) }); err != nil {
+		return 0, err
+	}
+	return floor, nil
 }
 
-// commonTokenFloor returns the clock's token, or the highest token of any group if that is higher.
-func (r *Replica) commonTokenFloor(ctx context.Context) (fencing.Token, error) {
-	now := r.Clock.Now()
+// commonTokenFloor returns the token for now, or the highest token of any group if that is higher.
+func (r *Replica) commonTokenFloor(ctx context.Context, now time.Time) (fencing.Token, error) {
 	if now.After(plausibleClockRange[1]) {
 		return 0, fmt.Errorf("%w: the wall clock shows %s, and tokens can never be lowered again: set the clock", errs.ErrInvalid, now.Format(time.DateOnly))
 	}
@@ -84,4 +90,34 @@ func (r *Replica) revokeSlotUpTo(ctx context.Context, slot int, floor fencing.To
 		return nil
 	}
 	return err
+}
+
+// maxParallelRecalls lets recalls share log entries, and leaves room for the program's own requests.
+const maxParallelRecalls = 64
+
+// recallCachedLocksUpTo recalls each cached lock whose token is not above floor. Its process would otherwise go on granting
+// it with the tokens that follow that one. A request to yield is a recall.
+func recallCachedLocksUpTo(ctx context.Context, g *Group, floor fencing.Token, audit locktype.Audit) error {
+	var names []string
+	for page := range lockfsm.Pages { // the state machine can apply entries between two pages
+		g.Machine.View(func(state lockfsm.View) {
+			for _, name := range state.Names(page) {
+				if hold := state.Queue(name).Lingering(); hold != nil && hold.Token <= floor {
+					names = append(names, strings.Clone(name))
+				}
+			}
+		})
+	}
+	var recalls errgroup.Group
+	recalls.SetLimit(maxParallelRecalls)
+	for _, name := range names {
+		recalls.Go(func() error {
+			err := g.Call(ctx, name, wire.Command{Op: wire.RequestYield, Name: name, Extras: &wire.Extras{By: audit.By, Reason: audit.Reason}})
+			if errors.Is(err, errs.ErrNotHeld) { // the hold has ended meanwhile
+				return nil
+			}
+			return err
+		})
+	}
+	return recalls.Wait()
 }

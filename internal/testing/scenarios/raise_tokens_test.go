@@ -17,6 +17,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -26,6 +28,13 @@ var byOperator = quorumlock.Audit{By: "operator", Reason: "test"}
 
 // foreignToken returns the highest token that another cluster can have granted by now.
 func foreignToken() fencing.Token { return session.TokenAt(time.Now().Add(session.MaxTokenAhead)) }
+
+func raise(t *testing.T, n *quorumlock.Node) (floor fencing.Token) {
+	t.Helper()
+	floor, err := n.Admin().RaiseTokens(simtest.Soon(t), byOperator)
+	require.NoError(t, err)
+	return floor
+}
 
 func TestRaisedTokensPassThoseOfAnotherCluster(t *testing.T) {
 	simtest.RunWithClientsOf(t, 3, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
@@ -45,10 +54,12 @@ func TestRaisedTokensPassThoseOfAnotherCluster(t *testing.T) {
 			require.Less(t, cycle(t, holder, name), foreign, name)
 		}
 
-		require.ErrorIs(t, holder.Admin().RaiseTokens(simtest.Soon(t), byOperator), quorumlock.ErrNotReplica)
-		require.ErrorIs(t, operator.Admin().RaiseTokens(simtest.Soon(t), quorumlock.Audit{}), quorumlock.ErrInvalid)
+		_, err := holder.Admin().RaiseTokens(simtest.Soon(t), byOperator)
+		require.ErrorIs(t, err, quorumlock.ErrNotReplica)
+		_, err = operator.Admin().RaiseTokens(simtest.Soon(t), quorumlock.Audit{})
+		require.ErrorIs(t, err, quorumlock.ErrInvalid)
 		foreign = foreignToken()
-		require.NoError(t, operator.Admin().RaiseTokens(simtest.Soon(t), byOperator))
+		raise(t, operator)
 		require.LessOrEqual(t, leadOf(operator), session.MaxTokenAhead)
 		simtest.Elapse(time.Second) // the former owners of the slots learn of their loss
 		for _, name := range names {
@@ -58,20 +69,73 @@ func TestRaisedTokensPassThoseOfAnotherCluster(t *testing.T) {
 	})
 }
 
+func TestRaiseRecallsLingeringLocks(t *testing.T) {
+	simtest.RunWithClientsOf(t, 3, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		simtest.AwaitFeatureLevel(t, l.Nodes, wire.Version)
+		holder, operator := client(), l.Nodes[2]
+		acquire := func(name string) *quorumlock.Hold {
+			hold, err := holder.Acquire(simtest.Soon(t), name, quorumlock.Linger(5*time.Second))
+			require.NoError(t, err)
+			return hold
+		}
+		simtest.Elapse(time.Second)
+		var names []string
+		for group := range 3 {
+			names = append(names, simtest.NameIn(operator, group, "idle/"))
+			require.NoError(t, acquire(names[group]).Release(t.Context()))
+		}
+		inUse := acquire("in use")
+
+		floor := raise(t, operator)
+		simtest.Elapse(time.Second)
+		require.NoError(t, inUse.Validate(simtest.Soon(t)))
+		require.Less(t, inUse.Token(), floor)
+		require.NoError(t, inUse.Release(t.Context()))
+		for _, name := range append(names, "in use") {
+			require.Greater(t, acquire(name).Token(), floor, name)
+		}
+	})
+}
+
+// A floor that is ahead would put the next cluster's tokens below this one's. One that is behind would not pass the foreign token.
+func TestRaiseCorrectsTheClockOfTheLeader(t *testing.T) {
+	for _, lead := range []time.Duration{time.Hour, -time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			d := testcluster.New(t, testcluster.Discover(0))
+			clock := simlog.NewClock(1000)
+			clock.SetWall(lead)
+			d.Configure = func(o *quorumlock.Options) { probe.InstallClock(o, clock, clock.Trust) }
+			wrong := d.Add(1)[0]
+			d.Configure = nil
+			right := d.Add(2)[0]
+			d.AwaitHealthy(time.Minute)
+			simtest.Elapse(10 * time.Second)
+			require.Same(t, wrong, d.Voters()[0], "the founder leads")
+
+			before := session.TokenAt(time.Now())
+			floor := raise(t, right.Node)
+			require.Greater(t, floor, before, lead)
+			require.Less(t, floor, foreignToken(), lead)
+			require.Greater(t, right.Hold("name").Token(), floor, lead)
+		})
+	}
+}
+
 func TestRaiseLevelsGroupsThatAreAheadOfTheClock(t *testing.T) {
 	simtest.RunInGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		simtest.AwaitFeatureLevel(t, nodes, wire.Version)
 		n := nodes[1]
 		advanceCounter(t, n, session.TokenAt(time.Now().Add(time.Hour)))
 		highest := cycle(t, n, simtest.NameIn(n, 0, "a"))
-		require.NoError(t, nodes[2].Admin().RaiseTokens(simtest.Soon(t), byOperator))
+		raise(t, nodes[2])
 		require.Greater(t, cycle(t, n, simtest.NameIn(n, 1, "a")), highest)
 	})
 }
 
 func TestRaiseWaitsForTheUpgradeOfOldReplicas(t *testing.T) {
 	simtest.RunAtFirstLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(uint64, byte) *quorumlock.Node) {
-		require.ErrorIs(t, nodes[1].Admin().RaiseTokens(simtest.Soon(t), byOperator), quorumlock.ErrFormat)
+		_, err := nodes[1].Admin().RaiseTokens(simtest.Soon(t), byOperator)
+		require.ErrorIs(t, err, quorumlock.ErrFormat)
 		simtest.GoesOn(t, nodes)
 	})
 }
@@ -110,7 +174,7 @@ func TestRaisesUnderLoadKeepOneHolderAndGrowingTokens(t *testing.T) {
 		for _, n := range nodes {
 			simtest.Elapse(time.Second)
 			foreign := foreignToken()
-			require.NoError(t, n.Admin().RaiseTokens(simtest.Soon(t), byOperator))
+			raise(t, n)
 			for i := range names {
 				testenv.Eventually(t, "a holder has a raised token", func() bool {
 					names[i].Lock()
@@ -150,7 +214,7 @@ func TestSingletonWritesAgainAfterARaise(t *testing.T) {
 		require.Greater(t, rejections.Load(), int64(1))
 		require.Zero(t, writes.Load(), "a rejection must not raise the tokens")
 
-		require.NoError(t, in.Admin().RaiseTokens(simtest.Soon(t), byOperator))
+		raise(t, in.Node)
 		simtest.Elapse(time.Minute)
 		require.EqualValues(t, 1, writes.Load())
 	})
