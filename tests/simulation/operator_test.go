@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
@@ -98,7 +100,30 @@ func (w *world) operate(d dice) {
 	}
 	all.Wait()
 	if l := w.anyLiving(d, kindReplica); l != nil && d.chance(.3) {
-		_ = l.node.Admin().RaiseTokens(ctx, byOperator)
+		w.raiseTokens(ctx, l, d)
+	}
+}
+
+// raiseTokens raises the tokens. If that succeeds, the floor must have reached the clock, and a later grant must pass it.
+func (w *world) raiseTokens(ctx context.Context, l *life, d dice) {
+	foreign := session.TokenAt(time.Now())
+	floor, err := l.node.Admin().RaiseTokens(ctx, byOperator)
+	if err != nil {
+		return
+	}
+	if floor <= foreign && !w.has(wallJump) {
+		w.surprise("%s raised the tokens to %d, but another cluster may have granted %d before", l.Name, floor, foreign)
+	}
+	name := fmt.Sprint("raised/", floor) // a new name has no readers whose token the grant could share
+	w.newWorker(l, d).lock([]string{name}, Terms{Mode: quorumlock.ModeExclusive, Wait: w.Election}, time.Millisecond)
+	var token fencing.Token
+	w.note(func() {
+		if i := slices.IndexFunc(w.history.Claims, func(c *Claim) bool { return c.Name == name }); i >= 0 {
+			token = w.history.Claims[i].Token
+		}
+	})
+	if !token.IsZero() && token <= floor {
+		w.surprise("%s raised the tokens to %d, and was then granted %d", l.Name, floor, token)
 	}
 }
 
