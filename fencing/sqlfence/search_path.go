@@ -38,7 +38,8 @@ WHERE candidate = to_regclass('%[1]s') AND name <> current_schema() AND NOT ` + 
 END LOOP; END $$`
 )
 
-var errUnusableTable = errors.New("a later schema of the search_path has a table of that name, which this role may not use or which has other columns. " +
+var errUnusableTable = errors.New("a later schema of the search_path has a table of that name, " +
+	"which this role may not use or which has other columns. " +
 	"If it has this application's tokens, grant SELECT, INSERT and UPDATE on it. " +
 	`Otherwise name a table of your own, as in sqlfence.Table("myschema.quorumlock_fencing")`)
 
