@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -12,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/remote"
 )
 
@@ -66,6 +68,7 @@ func (w *world) replicaOptions(c *cluster) quorumlock.Options {
 
 // equip sets the options that replicas and clients have in common.
 func (w *world) equip(o *quorumlock.Options, l *life) {
+	o.Logger = cmp.Or(o.Logger, testenv.Logger(nil))
 	o.Owner, o.SessionTTL = l.owner(), w.TTL
 	if w.has(quotas) {
 		o.Quotas = []quorumlock.Quota{{Holds: quotaHolds}}
