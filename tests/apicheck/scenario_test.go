@@ -236,6 +236,7 @@ func probeChanges(p *probe) {
 	p.run(0, "force-release -json revoked $TOKEN")
 	selectHolder(p, "evicted")
 	p.run(0, "close-session -json $SESSION")
+	p.run(0, "raise-tokens -json")
 	p.run(0, "members -json lead 1")
 	p.run(1, "members replace 1 3 $ADDRESS")
 	p.run(0, "members -json add 3 $ADDRESS")
