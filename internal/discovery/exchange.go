@@ -89,9 +89,6 @@ func (in *Instance) withReport(m exchange.Message, address string) exchange.Mess
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	m.Report = in.reportLocked()
-	if m.Report.Replica != nil && in.isLastVoterLocked() { // makes the report a goodbye; its own plan would remove a drained voter
-		m.Report.Replica.Drained = true
-	}
 	m.ListsYou = in.state.List.Has(address)
 	m.Stalled = in.rollout.stalled
 	if p := in.state.Peers[address]; p != nil && p.Report != nil {
@@ -165,6 +162,8 @@ func (in *Instance) reportLocked() *report.Report {
 	r.Level = in.MaxLevel
 	r.Age = in.ageLocked()
 	r.Leaving = in.state.Leaving || in.address.moving
+	r.Moving = r.Leaving && !in.state.Leaving
+	r.Goodbye = in.state.Leaving && (in.hosted == nil || in.hosted.links.Err() != nil)
 	r.Hurried = in.hurried
 	r.Available = in.isAvailableLocked()
 

@@ -42,5 +42,7 @@ func (in *Instance) loadKnownMembers(address string) {
 	for _, m := range members {
 		in.state.Sightings.AddRecorded(m)
 	}
-	maps.Copy(in.state.MissingSince, rules.RecordedWaits(r, elapsed, uptime))
+	waits, ends := rules.RecordedWaits(r, elapsed, uptime)
+	maps.Copy(in.state.Waits, waits)
+	maps.Copy(in.state.RecordedEnds, ends)
 }

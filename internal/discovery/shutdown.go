@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
+	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -41,15 +42,17 @@ func (in *Instance) Shutdown(ctx context.Context) error {
 	}
 }
 
-// sayGoodbye sends a last report to the listed instances if they could not learn of the end otherwise. Their next
-// founding then need not wait for this instance, and replicas without a name server do not take it for cut off.
+// sayGoodbye stops serving, and sends a last report to the other instances. Their next founding then need not wait for this
+// instance, and replicas without a name server do not take it for cut off.
 func (in *Instance) sayGoodbye(ctx context.Context) {
 	in.mu.Lock()
+	if in.hosted != nil {
+		in.hosted.stopLinks()
+	}
 	var addresses []string
-	clusterGoesOn := in.state.IsEstablished() && in.hasLeaderLocked() && !in.isLastVoterLocked()
-	if in.state.Address() != "" && (!clusterGoesOn || in.state.List.Err != nil) {
-		addresses = slices.DeleteFunc(slices.Clone(in.state.List.Addresses), func(address string) bool {
-			return address == in.state.Address() || in.state.PeerOrZero(address).Err != nil
+	if in.state.Address() != "" {
+		addresses = slices.DeleteFunc(rules.ListedAndMembers(in.state), func(address string) bool {
+			return in.state.PeerOrZero(address).Err != nil
 		})
 	}
 	in.mu.Unlock()
@@ -62,9 +65,6 @@ func (in *Instance) sayGoodbye(ctx context.Context) {
 	}
 	calls.Wait()
 }
-
-// isLastVoterLocked reports whether the hosted replica is about to stop without a successor.
-func (in *Instance) isLastVoterLocked() bool { return in.hosted != nil && in.hosted.isLast }
 
 // Hurry is called when Shutdown has less than a second left. After timing.HurryDelay, it tells the leader to stop
 // waiting for a better substitute.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -68,6 +69,134 @@ func TestDroppedReplicasStopBeforeANewClusterGrants(t *testing.T) {
 				d.List.AnswerWith(nil)
 				d.AwaitHealthy(30 * time.Second)
 				requireExcludedBy(cutOff[0], next)
+			})
+		})
+	}
+}
+
+// dropBehindPartition makes the list lack the pods. Their own lookups return the former list for a while, and then fail.
+func dropBehindPartition(d *testcluster.Cluster, cutOff []*testcluster.Node) {
+	former, dropped, droppedAt := testcluster.Addresses(d.Nodes...), testcluster.Addresses(cutOff...), time.Now()
+	d.List.AnswerWith(func(in *testcluster.Node) ([]string, error) {
+		switch {
+		case !slices.Contains(cutOff, in):
+			return slices.DeleteFunc(slices.Clone(d.List.At(time.Now())), func(address string) bool { return slices.Contains(dropped, address) }), nil
+		case time.Since(droppedAt) < 25*time.Second:
+			return former, nil
+		}
+		return nil, errNoNameServer
+	})
+}
+
+// The survivor has missed the voters once, and is down while the list names them again.
+func TestTimeWithoutAProcessDoesNotCountAsWaiting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(3)).Up()
+		time.Sleep(30 * time.Second)
+		cutOff, survivor := slices.Clone(d.Nodes[:2]), d.Nodes[2]
+		dropBehindPartition(d, cutOff)
+		time.Sleep(4 * time.Second)
+		d.Crash(survivor)
+		d.List.AnswerWith(nil)
+		time.Sleep(stopTime)
+
+		old := cutOff[0].Hold("name")
+		for _, in := range cutOff {
+			d.Net.Partition(in.Host, survivor.Host)
+		}
+		dropBehindPartition(d, cutOff)
+		survivor.Start().Hold("name")
+		require.ErrorIs(t, old.Err(), quorumlock.ErrLost)
+	})
+}
+
+func TestReplacementOfTheSurvivorWaitsToo(t *testing.T) {
+	for _, isDroppedFirst := range []bool{true, false} {
+		t.Run(fmt.Sprint("dropped first: ", isDroppedFirst), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d := testcluster.New(t, testcluster.Discover(3)).Up()
+				time.Sleep(30 * time.Second)
+				cutOff, survivor := slices.Clone(d.Nodes[:2]), d.Nodes[2]
+				old, fresh := cutOff[0].Hold("name"), d.Schedule()
+				for _, in := range cutOff {
+					d.Net.Partition(in.Host, survivor.Host)
+					d.Net.Partition(in.Host, fresh.Host)
+				}
+				if isDroppedFirst {
+					dropBehindPartition(d, cutOff)
+				}
+				fresh.Start()
+				time.Sleep(15 * time.Second)
+				d.Terminate(survivor)
+				if !isDroppedFirst {
+					dropBehindPartition(d, cutOff)
+				}
+				start := time.Now()
+				fresh.Hold("name")
+				require.ErrorIs(t, old.Err(), quorumlock.ErrLost)
+				require.Less(t, time.Since(start), stopTime+foundingTime)
+			})
+		})
+	}
+}
+
+// For a while, the name resolves to a wrong address, as by a wildcard record.
+func TestBriefWrongAnswerCostsNoLock(t *testing.T) {
+	for _, pods := range []int{2, 3} {
+		t.Run(fmt.Sprint(pods, " pods"), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d := testcluster.New(t, testcluster.Discover(pods)).Up()
+				time.Sleep(35 * time.Second)
+				requireHeld, wrong := holdBoth(d.Nodes[0]), d.NewAddress()
+				d.List.AnswerWith(func(*testcluster.Node) ([]string, error) { return []string{wrong}, nil })
+				for range 15 {
+					time.Sleep(time.Second)
+					require.NoError(t, d.CheckHealthy())
+				}
+				d.List.AnswerWith(nil)
+				time.Sleep(15 * time.Second)
+				requireHeld()
+			})
+		})
+	}
+}
+
+// The last answer before the outage is from a cache, and names an instance that has shut down.
+func TestScaleInBeforeAnOutageOfDNSCostsNoLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(6)).Up()
+		time.Sleep(5 * time.Second)
+		all, voters := testcluster.Addresses(d.Nodes...), d.Voters()
+		requireHeld := holdBoth(voters[0])
+		d.List.AnswerWith(func(*testcluster.Node) ([]string, error) { return all, nil })
+		d.Terminate(d.Except(voters...)[0])
+		time.Sleep(15 * time.Second)
+		d.List.AnswerWith(failLookups)
+		time.Sleep(45 * time.Second)
+		requireHeld()
+		require.NoError(t, d.CheckHealthy())
+	})
+}
+
+// All pods shut down at once. One starts again at its address and with its directory, as in a StatefulSet.
+func TestStartAfterAScaleToZeroDoesNotWait(t *testing.T) {
+	for first := range 3 {
+		t.Run(fmt.Sprint("pod ", first), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d := testcluster.New(t, testcluster.Discover(3))
+				for _, in := range d.Nodes {
+					in.Options.Dir = d.NewDir()
+				}
+				all := slices.Clone(d.Up().Nodes)
+				var stops sync.WaitGroup
+				for _, in := range all {
+					stops.Go(func() { _ = in.Shutdown(testenv.Within(t, 20*time.Second)) })
+				}
+				stops.Wait()
+				d.Stop(all...)
+				d.List.Change(func([]string) []string { return testcluster.Addresses(all[first]) })
+				time.Sleep(time.Hour)
+				all[first].Start().RequireLocks(foundingTime)
 			})
 		})
 	}

@@ -30,8 +30,10 @@ type KnownMember struct {
 
 	MayFound bool `json:"may_found,omitempty"` // it has reported that it could found a cluster
 
-	// MissingFor is for how long a founding has waited for the member to stop. Releases up to d59d7776 omit and ignore it.
-	MissingFor time.Duration `json:"missing_for,omitempty"`
+	// These fields say how long a founding must still wait for the member to stop. Releases up to d59d7776 omit and ignore them.
+	MissingFor time.Duration `json:"missing_for,omitempty"` // see state.Wait
+	WatchedFor time.Duration `json:"watched_for,omitempty"`
+	EndsIn     time.Duration `json:"ends_in,omitempty"` // positive if the member has reported its Shutdown; see state.State.EndsBy
 }
 
 // Members returns the members that r names. Release 21f55865 records only those of the hosted replica, without ages.

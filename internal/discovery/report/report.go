@@ -32,7 +32,7 @@ type Report struct {
 	// InCrashLoop can outlast Crashes, which covers only the first minute of a process. Release afb84e41 omits it too.
 	InCrashLoop bool `json:"in_crash_loop,omitempty"`
 
-	Leaving     bool `json:"leaving,omitempty"`     // the instance is shutting down
+	Leaving     bool `json:"leaving,omitempty"`     // the instance is shutting down, or is Moving
 	Hurried     bool `json:"hurried,omitempty"`     // its Shutdown is running out of time; release 21f55865 ignores this
 	Available   bool `json:"available,omitempty"`   // it would accept an invitation
 	CannotFound bool `json:"cannot_host,omitempty"` // it founds no cluster: it has Join, backs off after a failed replica, or defers to another process
@@ -54,6 +54,12 @@ type Report struct {
 	Unlisted bool   `json:"unlisted,omitempty"` // its list fails or lacks it
 	Rival    string `json:"rival,omitempty"`    // where a rival runs, if its own cluster has not run yet
 	Replaced string `json:"replaced,omitempty"` // ID of a cluster that must end, since one with higher tokens has run
+
+	// These fields concern a replica that the list may have dropped. Releases up to d59d7776 omit and ignore them.
+	Moving           bool                     `json:"moving,omitempty"`             // it is Leaving only for another address, and may stay after all
+	Goodbye          bool                     `json:"goodbye,omitempty"`            // it is shutting down, and will never serve again
+	ListUnchangedFor time.Duration            `json:"list_unchanged_for,omitempty"` // see state.State.ListUnchangedFor
+	Awaits           map[string]time.Duration `json:"awaits,omitempty"`             // the replicas that may still serve, with the time waited for each
 
 	// These fields are only shown to operators. Release 6691710f omits them.
 	Label  Label            `json:"label,omitzero"`
@@ -102,9 +108,8 @@ func (r *Report) HasQuorum() bool { return r.Cluster != nil && r.Replica != nil 
 // Running reports whether the instance's replica can grant locks.
 func (r *Report) Running() bool { return r.HasQuorum() && r.Replica.Ready }
 
-// IsGoodbye reports whether the instance shuts down, and serves no locks. A voter goes on serving while it waits for a
-// substitute.
-func (r *Report) IsGoodbye() bool { return r.Leaving && (!r.Running() || r.Replica.Drained) }
+// ShutsDown reports whether Shutdown was called. A voter goes on serving while it waits for a substitute.
+func (r *Report) ShutsDown() bool { return r.Leaving && !r.Moving }
 
 // A ReplicaState describes a hosted replica.
 type ReplicaState struct {

@@ -22,7 +22,7 @@ func timeUntilIsolated(s *state.State, now state.Time) time.Duration {
 	if !mayBeReplaced(s) {
 		return noLimit
 	}
-	if hasSignOfDrop(s) && !reachesListed(s, now) {
+	if hasSignOfDrop(s) && !reachesListed(s, now) && !hasAllMembers(s, now) {
 		return 0
 	}
 	remaining := s.Times.Confirmation - s.UnconfirmedFor(now)
@@ -56,16 +56,34 @@ func reachesListed(s *state.State, now state.Time) bool {
 	return slices.ContainsFunc(s.List.Addresses, func(address string) bool { return blocksFounding(s, now, address) })
 }
 
-// reachesAll reports whether each listed instance and each member responds, or has said that it shuts down.
-func reachesAll(s *state.State, now state.Time) bool {
-	for _, address := range listedAndMembers(s) {
-		last := s.PeerOrZero(address).Report
-		hasLeft := last != nil && last.Leaving && last.Follows(s.Cluster()) // it agrees to no founding
-		if !hasLeft && !blocksFounding(s, now, address) {
+// hasAllMembers reports whether there are other members, and none has turned out to be silent. The answer may then
+// just be wrong for a moment, which must cost no lock.
+func hasAllMembers(s *state.State, now state.Time) (hasOthers bool) {
+	for _, m := range s.Cluster().Members {
+		if m.Address == s.Address() || hasLeft(s, m.Address) {
+			continue
+		}
+		// Followers do not call each other until there is a sign.
+		isUntried := !HasOnlyVote(s) && s.PeerOrZero(m.Address).Err == nil && s.ReportFrom(now, m.Address) == nil
+		if !isUntried && !blocksFounding(s, now, m.Address) {
 			return false
 		}
+		hasOthers = true
 	}
-	return true
+	return hasOthers
+}
+
+// reachesAll reports whether each listed instance and each member responds, or has said that it shuts down.
+func reachesAll(s *state.State, now state.Time) bool {
+	return !slices.ContainsFunc(ListedAndMembers(s), func(address string) bool {
+		return !hasLeft(s, address) && !blocksFounding(s, now, address)
+	})
+}
+
+// hasLeft reports whether the instance at address has reported its Shutdown, and so agrees to no founding.
+func hasLeft(s *state.State, address string) bool {
+	last := s.PeerOrZero(address).Report
+	return last != nil && last.ShutsDown() && last.Follows(s.Cluster())
 }
 
 // blocksFounding reports whether the instance at address hears of this replica, and has not left its cluster for another.
@@ -80,43 +98,75 @@ func blocksFounding(s *state.State, now state.Time, address string) bool {
 	return !r.FollowsOtherThan(s.Cluster())
 }
 
-// listedAndMembers returns the addresses of the other instances, as far as this instance knows them.
-func listedAndMembers(s *state.State) []string {
+// ListedAndMembers returns the addresses of the other instances, as far as this instance knows them, sorted.
+func ListedAndMembers(s *state.State) []string {
 	addresses := slices.Clone(s.List.Addresses)
-	for _, m := range s.Cluster().Members {
-		addresses = append(addresses, m.Address)
+	if c := s.Cluster(); c != nil {
+		for _, m := range c.Members {
+			addresses = append(addresses, m.Address)
+		}
 	}
+	slices.Sort(addresses)
 	// The address of a new member may be unknown.
-	return slices.DeleteFunc(addresses, func(address string) bool { return address == s.Address() || address == "" })
+	return slices.DeleteFunc(slices.Compact(addresses), func(address string) bool { return address == s.Address() || address == "" })
 }
 
-// IsolationTargets returns the addresses that must respond, or soon must, for the hosted replica to serve. The calls
-// begin at the first failed lookup, since only a peer that is called keeps its goodbye.
-func IsolationTargets(s *state.State, now state.Time) []string {
-	if !mayBeReplaced(s) {
-		return nil
+// IsolationTargets returns the addresses that must respond, or soon must, for the hosted replica to serve. An instance
+// that has left is called while it is listed. That keeps its last report, until a new process responds at its address.
+func IsolationTargets(s *state.State, now state.Time) (targets []string) {
+	if mayBeReplaced(s) && (hasSignOfDrop(s) || s.List.Err != nil || s.UnconfirmedFor(now) >= s.Times.Confirmation/2) {
+		return ListedAndMembers(s)
 	}
-	if hasSignOfDrop(s) || s.List.Err != nil || s.UnconfirmedFor(now) >= s.Times.Confirmation/2 {
-		return listedAndMembers(s)
+	for address := range s.Peers {
+		if !s.Join && hasLeft(s, address) && s.List.Has(address) {
+			targets = append(targets, address)
+		}
 	}
-	return nil
+	slices.Sort(targets)
+	return targets
 }
 
 // mayStillServe returns the vanished addresses whose replicas have not had the time to stop.
 func mayStillServe(s *state.State, now state.Time) []string {
-	return slices.DeleteFunc(s.Vanished(), func(address string) bool {
-		since, isMissing := s.MissingSince[address]
-		hasHadTime := isMissing && now.Uptime-since >= s.Times.StopTime
-		return hasHadTime || isKnownToHaveStopped(s, now, address)
-	})
+	return slices.DeleteFunc(s.Vanished(), func(address string) bool { return hasStopped(s, now, address) })
 }
 
-// isKnownToHaveStopped reports whether the instance at address has said goodbye, or has moved to another address.
-func isKnownToHaveStopped(s *state.State, now state.Time, address string) bool {
+// waitsToPassOn returns Report.Awaits. It includes a silent member that is still listed, since the list may drop it later.
+func waitsToPassOn(s *state.State, now state.Time) (awaits map[string]time.Duration) {
+	for _, address := range s.Hosts() {
+		// An instance without a cluster may not call the address at all.
+		isSilent := s.PeerOrZero(address).Err != nil || (s.Cluster() == nil && s.ReportFrom(now, address) == nil)
+		if (s.List.Has(address) && !isSilent) || address == "" || hasStopped(s, now, address) {
+			continue
+		}
+		if awaits == nil {
+			awaits = make(map[string]time.Duration)
+		}
+		awaits[address] = 0
+		if w, isWaiting := s.Waits[address]; isWaiting {
+			awaits[address] = max(s.List.AskedAt-w.WatchedSince, 0)
+		}
+	}
+	return awaits
+}
+
+// hasStopped reports whether the instance at address has shut down, has moved, or has been missing for long enough.
+func hasStopped(s *state.State, now state.Time, address string) bool {
+	if at, isKnown := s.EndsBy(address); isKnown && at <= now.Uptime {
+		return true
+	}
 	last := s.PeerOrZero(address).Report
-	if last == nil {
+	isAfterMove := func(r *report.Report) bool { return r.Instance == last.Instance && r.Seq > last.Seq }
+	if last != nil && s.FindReport(now, isAfterMove) != nil {
+		return true
+	}
+	w, isWaiting := s.Waits[address]
+	if !isWaiting || now.Uptime-w.Since < s.Times.StopTime {
 		return false
 	}
-	isAfterMove := func(r *report.Report) bool { return r.Instance == last.Instance && r.Seq > last.Seq }
-	return last.IsGoodbye() || s.FindReport(now, isAfterMove) != nil
+	// A process in a crash loop never watches the list for long enough.
+	hasWatched := func(r *report.Report) bool {
+		return s.List.Has(r.Address) && r.List == s.List.Digest && r.ListUnchangedFor >= s.Times.StopTime
+	}
+	return s.List.AskedAt-w.WatchedSince >= s.Times.StopTime || s.FindReport(now, hasWatched) != nil
 }

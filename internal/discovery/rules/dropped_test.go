@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -25,7 +26,11 @@ func oneOfThreeVoters(in *instance) {
 	in.answer(1, 2, 3)
 	in.follow(clusterOf(1, 1, 1, 2, 3))
 	in.StartReplica(1)
+	in.PeerAt(addr(2)).Err = errSilent
+	in.PeerAt(addr(3)).Err = errSilent
 }
+
+var errSilent = errors.New("no response")
 
 func (in *instance) failLookupsFor(d time.Duration) {
 	in.wait(d)
@@ -52,6 +57,20 @@ func TestSignsOfIsolation(t *testing.T) {
 		{"it was named until just now", func(in *instance) {
 			in.answerFor(time.Hour, 1, 2, 3)
 			in.answer(2)
+		}, false},
+		{"a wrong answer lacks it, but its members respond", func(in *instance) {
+			in.answerFor(time.Hour, 1, 2, 3)
+			in.answer(4)
+			in.followersRespond(2, 3)
+		}, true},
+		{"its machine was suspended", func(in *instance) {
+			in.now.Lease += 5 * time.Second
+			in.failLookupsFor(times.Confirmation - 5*time.Second)
+		}, false},
+		{"its machine was suspended during a lookup", func(in *instance) {
+			in.now.Lease += 5 * time.Second
+			in.answer(1, 2, 3)
+			in.failLookupsFor(times.Confirmation - 5*time.Second)
 		}, false},
 		{"the list has its machine in another IP family", func(in *instance) {
 			in.answerFor(time.Hour, 4, 5)
@@ -103,6 +122,10 @@ func TestServingWithoutANameServer(t *testing.T) {
 		}, false},
 		{"one has shut down", shutsDownIn(clusterOf(1, 1, 1, 2, 3)), true},
 		{"one has shut down in another cluster", shutsDownIn(proposedBy(2, 4)), false},
+		{"one was about to move", func(in *instance) {
+			in.from(4).Moving = true
+			shutsDownIn(in.Cluster())(in)
+		}, false},
 		{"it has Join", func(in *instance) { in.Join = true }, true},
 	})
 }
@@ -120,6 +143,10 @@ func TestPauseDoesNotProlongAConfirmation(t *testing.T) {
 func TestReplicaCallsTheOthersBeforeItNeedsThem(t *testing.T) {
 	check(t, oneOfThreeVoters, func(in *instance) bool { return len(IsolationTargets(in.State, in.now)) > 0 }, []row[bool]{
 		{"it is listed", nil, false},
+		{"a listed instance has shut down", func(in *instance) {
+			in.followersRespond(2)
+			in.from(2).Leaving = true
+		}, true},
 		{"a lookup fails", (*instance).failLookup, true},
 		{"a lookup hangs", func(in *instance) { in.wait(times.Confirmation / 2) }, true},
 		{"it was dropped", func(in *instance) {
@@ -183,16 +210,16 @@ func TestFoundingWaitsForDroppedInstances(t *testing.T) {
 			in.answerFor(time.Second, 1, 2, 4)
 			in.from(3).Cluster = c
 			in.deliver()
-			in.answerFor(times.StopTime-time.Second, 1, 2, 4)
+			in.watch(times.StopTime-time.Second, 1, 2, 4)
 		}
 	}
 	check(t, hasLostItsQuorum, agreementOf, []row[outcome]{
 		{"none was dropped", nil, permitted},
-		{"dropped_have_stopped", func(in *instance) { in.answerFor(times.StopTime, 1) }, permitted},
+		{"dropped_have_stopped", func(in *instance) { in.watch(times.StopTime, 1) }, permitted},
 		{"wait_is_from_drop", func(in *instance) { in.settle(1, 4) }, mayServe(2, 3)},
-		{"wait_covers_cache", func(in *instance) { in.answerFor(timing.MaxAnswerAge+times.Confirmation, 1, 4) }, mayServe(2, 3)},
+		{"wait_covers_cache", func(in *instance) { in.watch(timing.MaxAnswerAge+times.Confirmation, 1, 4) }, mayServe(2, 3)},
 		{"spare_is_awaited", func(in *instance) {
-			in.answerFor(times.StopTime, 1, 4)
+			in.watch(times.StopTime, 1, 4)
 			in.settle(1)
 		}, mayServe(4)},
 		{"an instance that was listed only during the outage", func(in *instance) {
@@ -200,20 +227,33 @@ func TestFoundingWaitsForDroppedInstances(t *testing.T) {
 			in.settle(1, 2, 3, 4)
 		}, permitted},
 		{"an answer names the member again", func(in *instance) {
-			in.answerFor(times.StopTime, 1, 2, 4)
+			in.watch(times.StopTime, 1, 2, 4)
 			in.answer(1, 2, 3, 4)
 			in.settle(1, 2, 4)
 		}, mayServe(3)},
 		{"drop_is_proven", func(in *instance) {
 			in.SetMembers(in.now, clusterOf(1, 2, 1, 2, 5))
 			in.answerFor(timing.MaxAnswerAge, 1, 2, 3, 4)
-			in.answerFor(times.StopTime-1, 1, 2, 3, 4)
+			in.watch(times.StopTime-1, 1, 2, 3, 4)
 		}, mayServe(5)},
 		{"report_restarts_wait", reportsInTheWait(old), mayServe(3)},
 		{"another deployment has reused the address", reportsInTheWait(clusterOf(2, 1, 3)), permitted},
 		{"goodbye_is_final", lastReportOf3(func(r *report.Report) { r.Leaving = true }), mayServe(3)},
-		{"it has left without a quorum", lastReportOf3(func(r *report.Report) { r.Leaving, r.Replica.Quorum = true, false }), permitted},
-		{"it has left after its handover", lastReportOf3(func(r *report.Report) { r.Leaving, r.Replica.Drained = true, true }), permitted},
+		{"it may regain its quorum before its end", lastReportOf3(func(r *report.Report) { r.Leaving, r.Replica.Quorum = true, false }), mayServe(3)},
+		{"it has said goodbye", lastReportOf3(func(r *report.Report) { r.Leaving, r.Goodbye = true, true }), permitted},
+		{"its Shutdown must have ended", func(in *instance) {
+			lastReportOf3(func(r *report.Report) { r.Leaving = true })(in)
+			in.answerFor(times.Notice, 1, 2, 4)
+		}, permitted},
+		{"it may have canceled its move", func(in *instance) {
+			lastReportOf3(func(r *report.Report) { r.Leaving, r.Moving = true, true })(in)
+			in.answerFor(times.Notice, 1, 2, 4)
+		}, mayServe(3)},
+		{"the list may have named it while lookups failed", func(in *instance) {
+			in.watch(times.StopTime, 1, 2, 4)
+			in.failLookupsFor(timing.MaxAnswerAge + 1)
+			in.settle(1, 2, 4)
+		}, mayServe(3)},
 		{"it has moved", func(in *instance) {
 			lastReportOf3(func(r *report.Report) { r.Instance = "third" })(in)
 			in.settle(1, 2, 4, 5)
@@ -226,14 +266,105 @@ func TestFoundingWaitsForDroppedInstances(t *testing.T) {
 	})
 }
 
-func TestRestartContinuesTheWait(t *testing.T) {
-	t.Run("record_keeps_wait", func(t *testing.T) {
-		in := newInstance()
-		oneOfThreeVoters(in)
-		in.answerFor(time.Hour, 1, 2, 3)
-		in.answerFor(20*time.Second, 1, 2)
-		r := &record.Record{Known: MembersToRecord(in.State, in.now.Uptime)}
-		const gap, uptime = 10 * time.Second, time.Second
-		require.Equal(t, map[string]time.Duration{addr(3): uptime - 30*time.Second}, RecordedWaits(r, gap, uptime))
+// watch is like answerFor, but has an answer every second.
+func (in *instance) watch(d time.Duration, hosts ...int) {
+	for ; d > 0; d -= time.Second {
+		in.answerFor(min(d, time.Second), hosts...)
+	}
+}
+
+func TestWaitAfterARestart(t *testing.T) {
+	const watched = 20 * time.Second
+	// The former process has missed host 3. before may change what that process knew.
+	restartsAfter := func(gap time.Duration, before func(former *instance)) func(*instance) {
+		return func(in *instance) {
+			former := newInstance()
+			former.Times = times
+			oneOfThreeVoters(former)
+			former.answerFor(time.Hour, 1, 2, 3)
+			former.watch(watched, 1, 2)
+			if before != nil {
+				before(former)
+				former.deliver()
+			}
+			r := &record.Record{Known: MembersToRecord(former.State, former.now.Uptime)}
+			members, _ := RecordedMembers(r, gap, in.now.Uptime)
+			for _, m := range members {
+				in.Sightings.AddRecorded(m)
+			}
+			in.Waits, in.RecordedEnds = RecordedWaits(r, gap, in.now.Uptime)
+		}
+	}
+	then := func(restart func(*instance), d time.Duration, peerHasWatched time.Duration) func(*instance) {
+		return func(in *instance) {
+			restart(in)
+			in.watch(d, 1, 2)
+			in.from(2).ListUnchangedFor = peerHasWatched
+		}
+	}
+	shutsDown := func(former *instance) { former.from(3).Leaving = true }
+	short, long := restartsAfter(timing.MaxAnswerAge, nil), restartsAfter(time.Hour, nil)
+	waits := unmet(DroppedHaveStopped, 3)
+	check(t, func(in *instance) { in.Times = times }, agreementOf, []row[outcome]{
+		{"a short gap keeps the wait", then(short, times.StopTime-watched, 0), permitted},
+		{"a short gap does not count", then(short, times.StopTime-watched-1, 0), waits},
+		{"gap_restarts_wait", then(long, times.StopTime-1, 0), waits},
+		{"lookups had failed before a short gap", then(restartsAfter(0, (*instance).failLookup), times.StopTime-1, 0), waits},
+		{"it has watched the list for long enough", then(long, times.StopTime, 0), permitted},
+		{"record_keeps_wait", then(long, times.Settle, times.StopTime), permitted},
+		{"the other instance has not watched for long enough", then(long, times.Settle, times.StopTime-1), waits},
+		{"the other instance has another list", func(in *instance) {
+			then(long, times.Settle, times.StopTime)(in)
+			in.from(2).List = "another"
+		}, waits},
+		{"the member has reported lately", then(restartsAfter(0, func(former *instance) { former.followersRespond(3) }), times.Settle, time.Hour), waits},
+		{"the member has shut down", then(restartsAfter(time.Hour, shutsDown), times.Settle, 0), permitted},
+		{"the member may still be shutting down", then(restartsAfter(0, shutsDown), times.Settle, 0), waits},
+		{"the member was listed after its Shutdown", func(in *instance) {
+			restartsAfter(time.Hour, shutsDown)(in)
+			in.answer(1, 2, 3)
+			in.settle(1, 2)
+		}, waits},
+	})
+}
+
+func TestNewInstanceInheritsTheWait(t *testing.T) {
+	const waited = 20 * time.Second
+	old := clusterOf(1, 1, 2, 3, 4)
+	hears := func(in *instance, c *report.Cluster, waited time.Duration) {
+		in.from(2).Cluster, in.from(2).Awaits = c, map[string]time.Duration{addr(3): waited}
+		in.deliver()
+	}
+	ranBesideASurvivor := func(in *instance) {
+		in.Times = times
+		in.answer(1, 2)
+		hears(in, old, waited)
+	}
+	hearsAgainFrom := func(c *report.Cluster) func(*instance) {
+		return func(in *instance) {
+			in.watch(times.StopTime, 1, 2)
+			hears(in, c, 0)
+		}
+	}
+	waits := unmet(DroppedHaveStopped, 3)
+	check(t, ranBesideASurvivor, agreementOf, []row[outcome]{
+		{"wait_is_inherited", func(in *instance) { in.watch(times.StopTime-waited-1, 1) }, waits},
+		{"the wait ends with the sender's", func(in *instance) { in.watch(times.StopTime-waited, 1) }, permitted},
+		{"the wait of a survivor begins again", hearsAgainFrom(old), waits},
+		{"a process in a crash loop prolongs no wait", hearsAgainFrom(nil), permitted},
+		{"a process in a crash loop passes a wait on, but another has watched the list", func(in *instance) {
+			in.watch(times.StopTime, 1, 2, 6)
+			in.from(2).Awaits = map[string]time.Duration{addr(4): 0}
+			in.from(6).ListUnchangedFor = times.StopTime
+		}, permitted},
+		{"the sender is not listed", func(in *instance) {
+			in.from(5).Awaits = map[string]time.Duration{addr(4): 0}
+			in.deliver()
+			in.watch(times.StopTime-waited, 1)
+		}, permitted},
+	})
+	check(t, ranBesideASurvivor, func(in *instance) map[string]time.Duration { return in.report().Awaits }, []row[map[string]time.Duration]{
+		{"it passes the wait on", func(in *instance) { in.watch(time.Second, 1) }, map[string]time.Duration{addr(3): waited + time.Second}},
+		{"until the wait has ended", func(in *instance) { in.watch(times.StopTime, 1) }, nil},
 	})
 }

@@ -40,8 +40,14 @@ func MembersToRecord(s *state.State, uptime time.Duration) *record.KnownMembers 
 		c := *m.Cluster
 		c.Members = nil
 		member := record.KnownMember{Cluster: c, ID: m.ID, Address: m.Address, Age: uptime - listedAt, MayFound: m.MayFound}
-		if since, isMissing := s.MissingSince[m.Address]; isMissing {
-			member.MissingFor = max(uptime-since, 1)
+		if w, isWaiting := s.Waits[m.Address]; isWaiting {
+			member.MissingFor = max(uptime-w.Since, 1)
+			if s.List.Err == nil { // otherwise the gap began before the record
+				member.WatchedFor = max(s.List.AskedAt-w.WatchedSince, 0)
+			}
+		}
+		if at, isKnown := s.EndsBy(m.Address); isKnown {
+			member.EndsIn = max(at-uptime, 1)
 		}
 		known.Members = append(known.Members, member)
 	}
@@ -93,14 +99,23 @@ func RecordedMembers(r *record.Record, elapsed, uptime time.Duration) (members [
 	return members, recent
 }
 
-// RecordedWaits returns State.MissingSince for the members in r. Its arguments are those of RecordedMembers. A process in a
-// crash loop would never end a wait that began anew at each start.
-func RecordedWaits(r *record.Record, elapsed, uptime time.Duration) map[string]time.Duration {
-	missingSince := make(map[string]time.Duration)
+// RecordedWaits returns State.Waits and State.RecordedEnds for the members in r. Its other arguments are those of
+// RecordedMembers. The list may have named a member while no process ran. So that time is not watched, and a gap that hides
+// more than a cache could also voids the time before it.
+func RecordedWaits(r *record.Record, elapsed, uptime time.Duration) (waits map[string]state.Wait, ends map[string]time.Duration) {
+	waits = make(map[string]state.Wait)
+	ends = make(map[string]time.Duration)
 	for _, m := range r.Members().Members {
 		if m.MissingFor > 0 {
-			missingSince[m.Address] = uptime - elapsed - m.MissingFor
+			w := state.Wait{Since: uptime - elapsed - m.MissingFor, WatchedSince: uptime}
+			if elapsed <= timing.MaxAnswerAge {
+				w.WatchedSince -= m.WatchedFor
+			}
+			waits[m.Address] = w
+		}
+		if m.EndsIn > 0 {
+			ends[m.Address] = uptime - elapsed + m.EndsIn
 		}
 	}
-	return missingSince
+	return waits, ends
 }

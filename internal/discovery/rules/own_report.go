@@ -55,6 +55,10 @@ func describe(s *state.State, now state.Time) *report.Report {
 	if r.Replica != nil || lacksLeader {
 		r.Sightings = s.Sightings.Report(r.Cluster, s.List, now.Uptime)
 	}
+	if !s.HasLeader(now) {
+		r.ListUnchangedFor = s.ListUnchangedFor()
+		r.Awaits = waitsToPassOn(s, now)
+	}
 	if r.Replica != nil {
 		r.Sightings[r.Replica.ID] = report.Sighting{Age: s.ListedFor(now), List: r.List}
 	}

@@ -11,10 +11,10 @@ type listedTimes struct {
 	isListed bool
 	since    time.Duration // the arrival of the first answer that named it after the last answer that did not
 
-	confirmedAt time.Duration // the request of the latest answer that named it
+	confirmedAt time.Duration // the request of the latest answer that named it, on the lease clock
 }
 
-// update takes in the latest answer, which was requested at askedAt.
+// update takes in the latest answer, which was requested at askedAt on the lease clock.
 func (l *listedTimes) update(now Time, isListed bool, askedAt time.Duration) {
 	if isListed {
 		l.confirmedAt = askedAt
@@ -41,5 +41,11 @@ func (s *State) ListedFor(now Time) time.Duration {
 // FirstListedAt returns when the first answer arrived that named the instance, or 0 if none has.
 func (s *State) FirstListedAt() time.Duration { return s.listed.first }
 
-// UnconfirmedFor returns the time since the instance requested the latest answer that named it.
-func (s *State) UnconfirmedFor(now Time) time.Duration { return now.Uptime - s.listed.confirmedAt }
+// UnconfirmedFor returns the time since the instance requested the latest answer that named it, or else since its start.
+// It counts a suspend of the machine, as a lease does.
+func (s *State) UnconfirmedFor(now Time) time.Duration {
+	if !s.listed.wasListed {
+		return now.Uptime
+	}
+	return now.Lease - s.listed.confirmedAt
+}

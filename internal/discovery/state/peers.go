@@ -69,6 +69,7 @@ func (s *State) Hear(now Time, m *Message) (isLatest bool) {
 		p.RunningAt = now.Uptime
 	}
 	s.restartWaitFor(now, r)
+	s.inheritWaits(now, r)
 	p.Report = r
 	p.ListsUs = m.ListsYou
 	p.ListsOurCluster = m.ListsYourCluster || !r.ChecksRivals()

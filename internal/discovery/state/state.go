@@ -53,6 +53,11 @@ type State struct {
 
 	listedWithQuorum []string // the list at quorumAt
 	leftAddress      string   // from which the instance has moved since quorumAt, or ""
+	inherited        []string // from the Awaits of other instances, since quorumAt
+
+	answeredAt         time.Duration // the arrival of the latest usable answer, on the lease clock
+	listUnchangedSince time.Duration
+	leaseAtStart       time.Duration // the lease clock less the uptime, after the latest lookup; a suspend raises it
 
 	// What the instance has heard. Answers go through RecordAnswer, and reports through Hear and Learn.
 	List      *list.List
@@ -61,11 +66,12 @@ type State struct {
 	Sightings list.Sightings   // the known members
 	Observed  Observed
 
-	// MissingSince has the time from which a founding waits for each address of Vanished. See vanished.go.
-	MissingSince map[string]time.Duration
+	// These fields are by address. See vanished.go.
+	Waits        map[string]Wait          // for the addresses of Vanished
+	RecordedEnds map[string]time.Duration // see EndsBy
 
-	// The caller may add to Recent, and add the recorded members to Sightings and MissingSince. That only adds obstacles, so
-	// it needs no revision.
+	// The caller may add to Recent, and add the recorded members to Sightings, Waits and RecordedEnds. That only adds
+	// obstacles, so it needs no revision.
 	Recent list.RecentProcesses
 
 	// The caller sets these fields. They need no revision, since an instance checks its own obstacles when it accepts.
@@ -93,7 +99,8 @@ func New(cfg Config) *State {
 		Sightings: make(list.Sightings),
 		Recent:    make(list.RecentProcesses),
 
-		MissingSince: make(map[string]time.Duration),
+		Waits:        make(map[string]Wait),
+		RecordedEnds: make(map[string]time.Duration),
 	}
 }
 

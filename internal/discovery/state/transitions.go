@@ -212,10 +212,11 @@ func (s *State) RecordAnswer(now Time, addresses []string, err error, askedAt ti
 		s.absentAt = now.Uptime
 	}
 	if err == nil {
-		s.listed.update(now, s.List.Has(s.address), askedAt)
+		s.listed.update(now, s.List.Has(s.address), askedAt+cmp.Or(s.leaseAtStart, now.Lease-now.Uptime))
 		s.updateListing(now)
-		s.updateMissing(now)
+		s.updateWaits(now, hasChanged)
 	}
+	s.leaseAtStart = now.Lease - now.Uptime // only now, since the machine may have been suspended during the lookup
 	s.Recent.DropExpired(s.List)
 	return hasChanged
 }
@@ -253,6 +254,8 @@ func (s *State) noteQuorum(now Time, r *report.Report) {
 	s.quorumAt = now.Uptime
 	s.listedWithQuorum = s.List.Addresses
 	s.leftAddress = ""
+	s.inherited = nil
+	clear(s.RecordedEnds)
 	s.Observed.Record(s.Cluster(), r.Replica, now.Uptime)
 	s.revision++
 }
