@@ -63,26 +63,37 @@ func (k *checker) gracefulChangesCostNoLock() {
 
 // isolatesReplicas reports whether, by some moment, f has kept the list from instances for maxAnswerAge while their last
 // answer may name a silent instance. They must stop serving, since the list may have dropped them. That answer may be two
-// election timeouts older than f. An instance is silent after its end, and until an answer has given it its address.
+// election timeouts older than f. An instance is silent until an answer has given it its address, and after its end unless
+// they have its goodbye.
 func (k *checker) isolatesReplicas(f *Fault, by moment) bool {
 	by = min(by, f.To)
 	givesNoAnswer := slices.ContainsFunc([]listFault{listFails, listEmpty, listHangs}, func(how listFault) bool { return strings.HasPrefix(f.Note, string(how)) })
 	if f.Kind != badList || !givesNoAnswer || by-f.From < k.Plan.atLeast(maxAnswerAge)-2*k.Plan.Election {
 		return false
 	}
-	running := slices.DeleteFunc(slices.Clone(k.Lives), func(l *Life) bool {
-		return l.Kind != kindInstance || l.Begun > by || l.Ended != 0 && l.Ended <= by
+	lag := 2 * k.Plan.Election
+	if k.Plan.has(laggingLists) || slices.ContainsFunc(k.Faults, func(other *Fault) bool { return other != f && other.Kind == badList && other.From <= by }) {
+		lag += maxAnswerAge
+	}
+	instances, _ := split(k.Lives, func(l *Life) bool { return l.Kind == kindInstance && l.Begun <= by })
+	withoutList, _ := split(instances, func(l *Life) bool {
+		return (l.Ended == 0 || l.Ended > by) && (len(f.Pods) == 0 || slices.Contains(f.Pods, l.Process))
 	})
-	if len(f.Pods) > 0 && !slices.ContainsFunc(running, func(l *Life) bool { return slices.Contains(f.Pods, l.Process) }) {
-		return false
+	isSilent := func(l *Life) bool {
+		if l.Ended == 0 || l.Ended > by {
+			return l.Ready == 0 || l.Ready > f.From
+		}
+		listedUntil := max(l.Ended, l.Gone)
+		for _, other := range k.Faults {
+			if other.Kind == deadListed && other.Note == l.Process {
+				listedUntil = max(listedUntil, other.To)
+			}
+		}
+		// A goodbye goes to the instances in the sender's list, which may lack the newest ones.
+		missedGoodbye := func(other *Life) bool { return other.Ready == 0 || other.Ready > min(l.Ended, f.From)-lag }
+		return listedUntil >= f.From-lag && (!l.Clean || l.Ready == 0 || slices.ContainsFunc(withoutList, missedGoodbye))
 	}
-	answerFrom := f.From - maxAnswerAge - 2*k.Plan.Election
-	mayBeUnseen := func(at moment) bool { return at != 0 && answerFrom <= at && at <= by }
-	hasComeOrGone := func(l *Life) bool { return l.Kind == kindInstance && (mayBeUnseen(l.Begun) || mayBeUnseen(l.Ended)) }
-	listsSilentPod := func(other *Fault) bool {
-		return (other.Kind == deadListed || other.Kind == lateListing) && other.From <= by && answerFrom <= other.To
-	}
-	return len(running) == 1 || slices.ContainsFunc(k.Lives, hasComeOrGone) || slices.ContainsFunc(k.Faults, listsSilentPod)
+	return len(withoutList) > 0 && slices.ContainsFunc(instances, isSilent)
 }
 
 // promisesToSurvivors: while an instance runs, no founding shortens the Remaining, LockDelay or MinHold of its strict holds.
@@ -116,9 +127,23 @@ func (k *checker) instancesRecover() {
 // waitForDropped returns for how long a founding in a span may have waited for pods that had left the list. It returns 0
 // if there was no such founding.
 func (k *checker) waitForDropped(from, to moment) time.Duration {
-	followsDrop := func(at moment) bool { return from <= at && at <= to && len(k.Drops) > 0 && k.Drops[0] < at }
+	followsDrop := func(at moment) bool {
+		return from <= at && at <= to && slices.ContainsFunc(k.Drops, func(drop moment) bool { return k.isRemembered(drop, at) })
+	}
 	if slices.ContainsFunc(k.Foundings, followsDrop) {
 		return k.Plan.atMost(stopTime)
 	}
 	return 0
+}
+
+// isRemembered reports whether, at some moment, an instance may remember the pods that left the list at drop. The instances
+// forget them in a healthy cluster, once no cache names them. The record of a pod that was down at that time still has them.
+func (k *checker) isRemembered(drop, at moment) bool {
+	forgottenAt := k.healthyAfter(drop + maxAnswerAge + detectionTime*k.Plan.Election)
+	hasOlderRecord := func(next *Life) bool {
+		return forgottenAt <= next.Begun && next.Begun <= at && slices.ContainsFunc(k.Lives, func(former *Life) bool {
+			return former.Process == next.Process && former.Ended != 0 && former.Ended <= forgottenAt && former.Begun < drop+maxAnswerAge
+		})
+	}
+	return drop < at && (at < forgottenAt || slices.ContainsFunc(k.Lives, hasOlderRecord))
 }

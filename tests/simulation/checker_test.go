@@ -37,6 +37,16 @@ func (s sketch) hold(k kind, name string, token fencing.Token, from, until float
 	return c
 }
 
+// loseHoldWithoutList lets an instance lose a hold in an outage of DNS. It returns another instance, which dies in that outage.
+func (s sketch) loseHoldWithoutList() (other *Life) {
+	other = &Life{Name: "other", Process: "other", Kind: kindInstance, Ready: at(1), Ended: at(30)}
+	s.Plan.Features = []feature{discovery}
+	s.Lives = append(s.Lives, other, &Life{Name: string(kindInstance), Process: "last", Kind: kindInstance, Ready: at(1)})
+	s.hold(kindInstance, "a", 1, 1, 54).Outcome = lost
+	s.Faults = []*Fault{{Kind: badList, From: at(20), To: at(60), Note: string(listFails)}}
+	return other
+}
+
 func (s sketch) end(c *Claim, how exit) {
 	l := s.life(kind(c.Life))
 	c.Outcome, l.Ended, l.Gone, l.Exit, l.Clean = withLife, c.Until, c.Until, how, how == byShutdown
@@ -413,22 +423,27 @@ var badHistories = []struct {
 		return func() { s.fault(crashSome, 2, 3) }
 	}},
 	{"graceful changes cost no lock", "lost to a failing list beside another instance", func(s sketch) func() {
-		other := &Life{Name: "other", Kind: kindInstance}
-		s.Plan.Features, s.Lives = []feature{discovery}, append(s.Lives, other, &Life{Name: string(kindInstance), Kind: kindInstance})
-		s.hold(kindInstance, "a", 1, 1, 36).Outcome = lost
-		s.Faults = []*Fault{{Kind: badList, From: at(2), To: at(40), Note: string(listFails)}}
-		return func() { other.Ended = at(10) }
+		other := s.loseHoldWithoutList()
+		other.Ended = 0
+		return func() { other.Ended = at(30) }
+	}},
+	{"graceful changes cost no lock", "lost to a failing list after a goodbye", func(s sketch) func() {
+		other := s.loseHoldWithoutList()
+		other.Clean = true
+		return func() { other.Clean = false }
+	}},
+	{"graceful changes cost no lock", "lost to a failing list that lacks the dead pod", func(s sketch) func() {
+		s.loseHoldWithoutList().Ended = at(10)
+		return func() { s.Faults = append(s.Faults, &Fault{Kind: deadListed, From: at(10), To: at(30), Note: "other"}) }
 	}},
 	{"graceful changes cost no lock", "lost to a list that fails briefly", func(s sketch) func() {
-		s.Plan.Features, s.Lives = []feature{discovery}, append(s.Lives, &Life{Name: string(kindInstance), Kind: kindInstance})
-		s.hold(kindInstance, "a", 1, 1, 36).Outcome = lost
-		s.Faults = []*Fault{{Kind: badList, From: at(20), To: at(40), Note: string(listFails)}}
-		return func() { s.Faults[0].From = at(2) }
+		s.loseHoldWithoutList()
+		s.Faults[0].From = at(29)
+		return func() { s.Faults[0].From = at(20) }
 	}},
 	{"graceful changes cost no lock", "lost while the list of another pod fails", func(s sketch) func() {
-		s.Plan.Features, s.Lives = []feature{discovery}, append(s.Lives, &Life{Name: string(kindInstance), Process: "last", Kind: kindInstance})
-		s.hold(kindInstance, "a", 1, 1, 36).Outcome = lost
-		s.Faults = []*Fault{{Kind: badList, From: at(2), To: at(40), Note: string(listFails), Pods: []string{"other"}}}
+		s.loseHoldWithoutList()
+		s.Faults[0].Pods = []string{"other"}
 		return func() { s.Faults[0].Pods = []string{"last"} }
 	}},
 	{"graceful changes cost no lock", "lost long after a crash", func(s sketch) func() {
@@ -489,6 +504,12 @@ var badHistories = []struct {
 		s.Plan.Features, s.Polls = []feature{discovery}, []*Poll{{From: at(2), To: at(70), Problem: "no leader"}}
 		s.fault(crashAll, 2, 3)
 		return func() { s.fault(badList, 30, 31) }
+	}},
+	{"instances recover", "a bootstrap waits for a pod that left long ago", func(s sketch) func() {
+		s.Plan.Features, s.Drops, s.Foundings = []feature{discovery}, []moment{at(10)}, []moment{at(170)}
+		s.Polls = []*Poll{{From: at(1), To: at(99)}, {From: at(100), To: at(180), Problem: "no leader"}}
+		s.fault(crashVoters, 100, 101)
+		return func() { s.Drops[0] = at(101) }
 	}},
 	{"a healthy majority locks", "no bootstrap while a pod in a crash loop runs", func(s sketch) func() {
 		s.fault(crashLoop, 1, 200)

@@ -45,7 +45,7 @@
 //
 //   - Healthy pods get no free lock for over 10 s. Most listed pods are healthy, and locks have worked for 5 s.
 //     Otherwise, all listed pods must first have responded together for 12 s with a fresh list, and the time for a
-//     bootstrap must have passed. That time is 65 s longer once a pod has left the list.
+//     bootstrap must have passed. That time is 65 s longer while instances may remember a pod that has left the list.
 //   - The health is ok for over a minute. The instances that have run for a minute would allow more voters than the
 //     cluster has.
 //

@@ -97,10 +97,17 @@ func (w *fleet) deleteNode(e Event, d dice, pods []*pod) {
 	}
 	partition()
 	w.startPods(d, replacements)
-	if d.chance(.3) { // its wait must go on
+	switch d.IntN(3) {
+	case 0: // its wait must go on
 		pause(w.ctx, maxAnswerAge+d.upTo(stopTime/2))
 		w.stopInstance(d, survivors[0], byCrash)
 		w.startInstance(survivors[0])
+	case 1: // an operator replaces the survivors, and the new pod must inherit their wait
+		next := w.schedule(d)
+		partition()
+		w.startPods(d, []*pod{next})
+		pause(w.ctx, 2*w.TTL)
+		w.retire(d, w.take(survivors, len(survivors)))
 	}
 	hasFounded := func() bool { return len(read(w.world, &w.history.Foundings)) > foundings }
 	if !w.await(w.atMost(maxAnswerAge+stopTime)+gatheringTime, hasFounded) {

@@ -148,10 +148,10 @@ func newInstancesPlan(seed uint64) *Plan {
 	return p
 }
 
-// waitForDropped returns by how much an event that takes pods out of the list is prolonged. Half of them last until the
-// instances that remember those pods may found a cluster.
+// waitForDropped returns by how much an event that takes pods out of the list is prolonged. Most last until the
+// instances that remember those pods may found a cluster. In the others, the list names the pods again during that wait.
 func (e Event) waitForDropped() time.Duration {
-	return pick(newDice(e.Seed, "wait for dropped pods"), 0, stopTime)
+	return pick(newDice(e.Seed, "wait for dropped pods"), 0, stopTime, stopTime, stopTime, stopTime)
 }
 
 // instancesRecoveryTime bounds how long undisturbed instances take to be healthy. At worst they wait 30 s for a voter that
