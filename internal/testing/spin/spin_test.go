@@ -124,6 +124,8 @@ var models = map[string]map[string]string{
 		"report_restarts_wait":  "one_holder",
 		"spare_is_awaited":      "one_holder",
 		"goodbye_is_final":      "one_holder",
+		"gap_restarts_wait":     "one_holder",
+		"wait_is_inherited":     "one_holder",
 		"record_keeps_wait":     "wait_ends",
 		"survivor_remembers":    "one_holder",
 		"answer_expires":        "one_holder",
