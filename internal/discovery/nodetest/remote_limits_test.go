@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
@@ -203,8 +204,10 @@ func TestOneAddressOfAnotherDeploymentDoesNotCaptureAClient(t *testing.T) {
 		require.NoError(t, hold.Err())
 
 		b.set(d.Running()...)
-		_, err = client.TryAcquire(testenv.Within(t, time.Minute), "name")
-		require.ErrorIs(t, err, quorumlock.ErrHeld)
+		require.EventuallyWithT(t, func(c *assert.CollectT) { // until the client has reconnected, TryAcquire gives up at once
+			_, err := client.TryAcquire(testenv.Within(t, time.Minute), "name")
+			assert.ErrorIs(c, err, quorumlock.ErrHeld)
+		}, time.Minute, time.Second)
 	})
 }
 
