@@ -188,6 +188,7 @@ func TestStartAfterAScaleToZeroDoesNotWait(t *testing.T) {
 					in.Options.Dir = d.NewDir()
 				}
 				all := slices.Clone(d.Up().Nodes)
+				time.Sleep(35 * time.Second) // until all vote: a pod without a vote may end before the others begin their Shutdown
 				var stops sync.WaitGroup
 				for _, in := range all {
 					stops.Go(func() { _ = in.Shutdown(testenv.Within(t, 20*time.Second)) })
