@@ -42,6 +42,9 @@ func (in *Instance) loadKnownMembers(address string) {
 	for _, m := range members {
 		in.state.Sightings.AddRecorded(m)
 	}
+	for inherited := range r.Members().Inherited {
+		in.state.AddInherited(inherited)
+	}
 	waits, ends := rules.RecordedWaits(r, elapsed, uptime)
 	maps.Copy(in.state.Waits, waits)
 	maps.Copy(in.state.RecordedEnds, ends)

@@ -140,25 +140,43 @@ func TestReplacementOfTheSurvivorWaitsToo(t *testing.T) {
 	}
 }
 
-// For a while, the name resolves to a wrong address, as by a wildcard record.
-func TestBriefWrongAnswerCostsNoLock(t *testing.T) {
-	for _, pods := range []int{2, 3} {
-		t.Run(fmt.Sprint(pods, " pods"), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				d := testcluster.New(t, testcluster.Discover(pods)).Up()
-				time.Sleep(35 * time.Second)
-				requireHeld, wrong := holdBoth(d.Nodes[0]), d.NewAddress()
-				d.List.AnswerWith(func(*testcluster.Node) ([]string, error) { return []string{wrong}, nil })
-				for range 15 {
-					time.Sleep(time.Second)
-					require.NoError(t, d.CheckHealthy())
-				}
-				d.List.AnswerWith(nil)
-				time.Sleep(15 * time.Second)
-				requireHeld()
-			})
-		})
-	}
+func TestInheritedWaitSurvivesARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(3)).Up()
+		time.Sleep(30 * time.Second)
+		cutOff, survivor := slices.Clone(d.Nodes[:2]), d.Nodes[2]
+		old, fresh := cutOff[0].Hold("name"), d.Schedule()
+		for _, in := range cutOff {
+			d.Net.Partition(in.Host, survivor.Host)
+			d.Net.Partition(in.Host, fresh.Host)
+		}
+		start := time.Now()
+		dropBehindPartition(d, cutOff)
+		fresh.Start()
+		time.Sleep(10 * time.Second)
+		d.Terminate(survivor)
+		time.Sleep(5 * time.Second)
+		d.Crash(fresh)
+		fresh.Start().Hold("name")
+		require.ErrorIs(t, old.Err(), quorumlock.ErrLost)
+		require.Less(t, time.Since(start), stopTime+foundingTime)
+	})
+}
+
+// The Node of all pods is deleted. The new pod knows nothing of them, so only their own lookups can stop them in time.
+func TestReplicasStopAtOnceIfAllAreDropped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(3)).Up()
+		time.Sleep(40 * time.Second)
+		all := slices.Clone(d.Nodes)
+		old, fresh := all[0].Hold("name"), d.Schedule()
+		for _, in := range all {
+			d.Net.Partition(in.Host, fresh.Host)
+		}
+		d.List.AnswerWith(func(*testcluster.Node) ([]string, error) { return testcluster.Addresses(fresh), nil })
+		fresh.Start().Hold("name")
+		require.ErrorIs(t, old.Err(), quorumlock.ErrLost)
+	})
 }
 
 // The last answer before the outage is from a cache, and names an instance that has shut down.

@@ -13,6 +13,10 @@ type KnownMembers struct {
 	// A negative age means that the promise begins after the record, or at the start of the next process if that is sooner.
 	Promises map[string]time.Duration `json:"promises,omitempty"`
 
+	// Inherited has, by address, the watched time of each wait that another instance has passed on. Releases up to d59d7776
+	// omit and ignore it.
+	Inherited map[string]time.Duration `json:"inherited,omitempty"`
+
 	// FromListing says that the ages count from the listing. Release afb84e41 omits it, and counts from the start of a process.
 	FromListing bool `json:"from_listing,omitempty"`
 

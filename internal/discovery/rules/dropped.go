@@ -22,7 +22,7 @@ func timeUntilIsolated(s *state.State, now state.Time) time.Duration {
 	if !mayBeReplaced(s) {
 		return noLimit
 	}
-	if hasSignOfDrop(s) && !reachesListed(s, now) && !hasAllMembers(s, now) {
+	if hasSignOfDrop(s) && !reachesListed(s, now) {
 		return 0
 	}
 	remaining := s.Times.Confirmation - s.UnconfirmedFor(now)
@@ -54,23 +54,6 @@ func hasSignOfDrop(s *state.State) bool {
 // reachesListed reports whether a listed instance responds. A founding by this list would need that instance.
 func reachesListed(s *state.State, now state.Time) bool {
 	return slices.ContainsFunc(s.List.Addresses, func(address string) bool { return blocksFounding(s, now, address) })
-}
-
-// hasAllMembers reports whether there are other members, and none has turned out to be silent. The answer may then
-// just be wrong for a moment, which must cost no lock.
-func hasAllMembers(s *state.State, now state.Time) (hasOthers bool) {
-	for _, m := range s.Cluster().Members {
-		if m.Address == s.Address() || hasLeft(s, m.Address) {
-			continue
-		}
-		// Followers do not call each other until there is a sign.
-		isUntried := !HasOnlyVote(s) && s.PeerOrZero(m.Address).Err == nil && s.ReportFrom(now, m.Address) == nil
-		if !isUntried && !blocksFounding(s, now, m.Address) {
-			return false
-		}
-		hasOthers = true
-	}
-	return hasOthers
 }
 
 // reachesAll reports whether each listed instance and each member responds, or has said that it shuts down.

@@ -58,11 +58,11 @@ func TestSignsOfIsolation(t *testing.T) {
 			in.answerFor(time.Hour, 1, 2, 3)
 			in.answer(2)
 		}, false},
-		{"a wrong answer lacks it, but its members respond", func(in *instance) {
+		{"the list lacks it and its members, which respond", func(in *instance) {
 			in.answerFor(time.Hour, 1, 2, 3)
 			in.answer(4)
 			in.followersRespond(2, 3)
-		}, true},
+		}, false},
 		{"its machine was suspended", func(in *instance) {
 			in.now.Lease += 5 * time.Second
 			in.failLookupsFor(times.Confirmation - 5*time.Second)

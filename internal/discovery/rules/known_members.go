@@ -23,13 +23,23 @@ func MembersToRecord(s *state.State, uptime time.Duration) *record.KnownMembers 
 		recent.Add(address, list.Recorded, uptime+s.Times.ShortGap) // the list may name this instance for a moment after its end
 	}
 	recent.DropExpired(s.List)
-	if len(s.Sightings) == 0 && len(recent) == 0 {
+	if len(s.Sightings) == 0 && len(recent) == 0 && len(s.Inherited()) == 0 {
 		return nil
 	}
 
 	known := &record.KnownMembers{FromListing: true, Promises: make(map[string]time.Duration)}
 	for address, listedAt := range recent.ListedAt() {
 		known.Promises[address] = uptime - listedAt
+	}
+	known.Inherited = make(map[string]time.Duration)
+	for _, address := range s.Inherited() {
+		if at, isKnown := s.EndsBy(address); isKnown && at <= uptime {
+			continue
+		}
+		known.Inherited[address] = 0
+		if w, isWaiting := s.Waits[address]; isWaiting && s.List.Err == nil {
+			known.Inherited[address] = max(s.List.AskedAt-w.WatchedSince, 0)
+		}
 	}
 	promised := s.Recent.From(list.Promised).ListedAt()
 	for _, m := range s.Sightings.Members() {
@@ -105,6 +115,15 @@ func RecordedMembers(r *record.Record, elapsed, uptime time.Duration) (members [
 func RecordedWaits(r *record.Record, elapsed, uptime time.Duration) (waits map[string]state.Wait, ends map[string]time.Duration) {
 	waits = make(map[string]state.Wait)
 	ends = make(map[string]time.Duration)
+	for address, watched := range r.Members().Inherited {
+		if watched > 0 {
+			w := state.Wait{Since: uptime - elapsed - watched, WatchedSince: uptime}
+			if elapsed <= timing.MaxAnswerAge {
+				w.WatchedSince -= watched
+			}
+			waits[address] = w
+		}
+	}
 	for _, m := range r.Members().Members {
 		if m.MissingFor > 0 {
 			w := state.Wait{Since: uptime - elapsed - m.MissingFor, WatchedSince: uptime}

@@ -25,6 +25,12 @@ func waitFrom(at time.Duration) Wait { return Wait{Since: at, WatchedSince: at} 
 // Hosts returns the addresses of the known members, and those that other instances have passed on, sorted.
 func (s *State) Hosts() []string { return s.others(s.Sightings.Addresses(), s.inherited) }
 
+// Inherited returns the addresses that other instances have passed on.
+func (s *State) Inherited() []string { return s.others(s.inherited) }
+
+// AddInherited takes in an address that was passed on to the former process.
+func (s *State) AddInherited(address string) { s.inherited = append(s.inherited, address) }
+
 // Vanished returns the addresses that the list lacks, and at which a replica may have been running, sorted. Those are the
 // Hosts, and the instances that were listed beside the last quorum, since its leader may have invited them.
 func (s *State) Vanished() []string {
