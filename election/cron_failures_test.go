@@ -155,7 +155,7 @@ func TestShutdownDuringARunIsNoDeath(t *testing.T) {
 				nodes = append(nodes, replicas[:2]...)
 				j.work = func(ctx context.Context, a attempt) error {
 					if a.number <= 4 {
-						assert.NoError(t, stop(context.WithoutCancel(ctx), a.node))
+						assert.NoError(t, stop(ctx, a.node))
 					}
 					return nil
 				}
@@ -198,7 +198,7 @@ func TestShutdownBetweenDeathsDoesNotResetTheirCount(t *testing.T) {
 		defer closeAll()
 		j.work = func(ctx context.Context, a attempt) error {
 			if a.number == 2 {
-				return a.node.Shutdown(context.WithoutCancel(ctx))
+				return a.node.Shutdown(ctx)
 			}
 			return dies(ctx, a)
 		}

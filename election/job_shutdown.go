@@ -32,7 +32,7 @@ func (g *shutdownGuard) begin(cronCtx context.Context, r *jobRunner, hold *quoru
 		ctx, cancel := hold.Context(ctx)
 		defer cancel()
 		if cronCtx.Err() != nil {
-			limit, stop := m.TimeForHook()
+			limit, stop := m.TimeForHook(ctx)
 			defer stop()
 			g.awaitDrain(ctx, limit.Done())
 		}

@@ -132,23 +132,26 @@ type nodeStop struct {
 	timeForWork func() *timeForWork
 }
 
+// nodeStopKey finds the nodeStop in a context. Concurrent calls have different deadlines, so each has its own.
+type nodeStopKey struct{}
+
 // ExemptCaller keeps the stop of the manager's node from waiting for the holds that ctx ends with.
 func (m *Manager) ExemptCaller(ctx context.Context) { exemptCaller(ctx, m.isOfNode) }
 
 // BeginStop must precede the Shutdown or Detach of the manager's node, and gets the context of that call. The caller must
-// call end after the stop.
-func (m *Manager) BeginStop(ctx context.Context) (end func()) {
+// pass the returned context to the stop, and call end after it.
+func (m *Manager) BeginStop(ctx context.Context) (_ context.Context, end func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	m.stop.Store(&nodeStop{ctx: ctx, timeForWork: sync.OnceValue(func() *timeForWork {
+	stop := &nodeStop{ctx: ctx, timeForWork: sync.OnceValue(func() *timeForWork {
 		limit, _ := m.newTimeForWork(ctx, m.SessionTTL) // end cancels its parent
 		return limit
-	})})
-	return cancel
+	})}
+	return context.WithValue(ctx, nodeStopKey{}, stop), cancel
 }
 
 // TimeForHook returns a context that ends when a hook of BeforeShutdown should stop waiting for the program's work.
-func (m *Manager) TimeForHook() (context.Context, context.CancelFunc) {
-	limit, cancel := m.newTimeForWork(m.stop.Load().ctx, m.SessionTTL)
+func (m *Manager) TimeForHook(ctx context.Context) (context.Context, context.CancelFunc) {
+	limit, cancel := m.newTimeForWork(ctx.Value(nodeStopKey{}).(*nodeStop).ctx, m.SessionTTL)
 	return limit.ctx, cancel
 }
 
@@ -158,10 +161,13 @@ func (m *Manager) isOfNode(s *Session) bool { return s.manager.strictManager() =
 // strictManager returns the manager of the node's strict tier, which may be m itself.
 func (m *Manager) strictManager() *Manager { return cmp.Or(m.strict, m) }
 
-// awaitWorkAtStop is awaitWork for the stop of the node. It waits even without a quorum, since the program may exit as soon
+// awaitWorkAtStop is awaitWork for the stop that ctx belongs to. It waits even without a quorum, since the program may exit as soon
 // as the stop returns. A node that takes no locks for the program stops without BeginStop, and has nothing to wait for.
-func (s *Session) awaitWorkAtStop() error {
-	if stop := s.manager.strictManager().stop.Load(); stop != nil {
+func (s *Session) awaitWorkAtStop(ctx context.Context) error {
+	s.manager.Mu.Lock()
+	hasWork := s.deferredEnd != nil // an idle session must not begin the time for work
+	s.manager.Mu.Unlock()
+	if stop, ok := ctx.Value(nodeStopKey{}).(*nodeStop); ok && hasWork {
 		return s.awaitWork(context.Background(), stop.timeForWork())
 	}
 	return nil

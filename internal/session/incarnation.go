@@ -232,7 +232,7 @@ func (m *RemoteManager) Detach(ctx context.Context) error {
 	stopped := slices.Collect(maps.Values(m.sessions))
 	m.Mu.Unlock()
 	for _, s := range stopped {
-		if err := s.awaitWorkAtStop(); err != nil {
+		if err := s.awaitWorkAtStop(ctx); err != nil {
 			return err
 		}
 	}

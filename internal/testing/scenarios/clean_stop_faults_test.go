@@ -43,19 +43,38 @@ func TestShutdownWaitsForWorkWithoutAQuorum(t *testing.T) {
 	}
 }
 
-func TestEarlierCloseDoesNotShortenTheWaitOfShutdown(t *testing.T) {
-	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		s := openSession(t, nodes[1])
-		h, err := s.Acquire(simtest.Soon(t), "work")
-		require.NoError(t, err)
-		finish := inUse(t, h)
-		require.Error(t, <-stopInBackground(t, s.Close, time.Millisecond))
+func TestCloseDoesNotShortenTheWaitOfShutdown(t *testing.T) {
+	for name, delay := range map[string]time.Duration{"Close has given up": 2 * time.Second, "Close still waits": 0} {
+		t.Run(name, func(t *testing.T) {
+			simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+				s := openSession(t, nodes[1])
+				h, err := s.Acquire(simtest.Soon(t), "work")
+				require.NoError(t, err)
+				finish := inUse(t, h)
+				closed := stopInBackground(t, s.Close, time.Second)
+				simtest.Elapse(delay)
 
-		stopped := stopInBackground(t, nodes[1].Shutdown, 10*ttl)
-		simtest.Elapse(2 * ttl)
-		stopCase{other: nodes[2]}.requireTaken(t, h)
-		finish()
-		require.NoError(t, <-stopped)
+				stopped := stopInBackground(t, nodes[1].Shutdown, 10*ttl)
+				require.Error(t, <-closed)
+				simtest.Elapse(2 * ttl)
+				stopCase{other: nodes[2]}.requireTaken(t, h)
+				finish()
+				require.NoError(t, <-stopped)
+			})
+		})
+	}
+}
+
+func TestEachShutdownKeepsItsOwnDeadline(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, _ *simtest.Links, client func() *quorumlock.Node) {
+		n := client()
+		inUse(t, simtest.Acquired(t, n, "work"))
+		inUse(t, simtest.Acquired(t, n, "fast/work"))
+		start := time.Now()
+		first, second := stopInBackground(t, n.Shutdown, 2*time.Second), stopInBackground(t, n.Shutdown, 2*time.Minute)
+		require.Error(t, <-first)
+		require.LessOrEqual(t, time.Since(start), 2*time.Second)
+		<-second
 	})
 }
 
