@@ -133,6 +133,7 @@ func (a *auditor) commitLocked(bundle []byte) {
 			a.witness = nil // it does not know that resumed holds get new tokens
 		}
 		a.noteRenewals(effects)
+		a.noteRevokedSlots(effects)
 		if a.witness != nil {
 			a.judge(func() { a.witness.Entry(&e, effects, a.fsm) })
 		}
@@ -163,6 +164,16 @@ func (a *auditor) noteRenewals(effects []lockfsm.Effect) {
 			a.renewals[process] = renewalAt{x.N, a.w.now()}
 		} else if x.Kind == lockfsm.Granted && slices.Contains(slotNames[:], x.Name) {
 			a.slotOwners[process] = true
+		}
+	}
+}
+
+// noteRevokedSlots keeps the owner of a slot from being blamed for a loss that RaiseTokens has caused. Its clean Shutdown
+// would otherwise void that fault.
+func (a *auditor) noteRevokedSlots(effects []lockfsm.Effect) {
+	for _, x := range effects {
+		if slot := slices.Index(slotNames[:], x.Name); slot >= 0 && x.Kind == lockfsm.Lost && x.Cause == lockfsm.CauseRevoked {
+			a.slots[slot].life = ""
 		}
 	}
 }
