@@ -43,24 +43,25 @@ func Handler(guard fencing.Guard, resource func(*http.Request) string, next http
 }
 
 // Refuse responds with the status that [Handler] uses for a guard's error. Use Refuse in a handler that admits the
-// token itself, for example in the same transaction that changes the resource.
+// token itself, for example in the same transaction that changes the resource. The body is a fixed text, because
+// err may contain what the client must not see.
 func Refuse(w http.ResponseWriter, err error) {
-	status := http.StatusServiceUnavailable
 	switch {
 	case errors.Is(err, ErrMissing):
-		status = http.StatusPreconditionRequired
+		http.Error(w, "httpfence: the header "+TokenHeader+" is missing", http.StatusPreconditionRequired)
 	case errors.Is(err, fencing.ErrStale):
-		status = http.StatusPreconditionFailed
 		// A guard may return a bare ErrStale. Set the headers anyway, since the client (see Check) recognizes a stale
 		// token by AdmittedHeader.
 		stale := new(fencing.StaleError)
 		errors.As(err, &stale)
 		w.Header().Set(AdmittedHeader, stale.Admitted.String())
 		w.Header().Set(ResourceHeader, url.PathEscape(stale.Resource))
-	case errors.Is(err, fencing.ErrToken), errors.Is(err, fencing.ErrResource):
-		status = http.StatusBadRequest
+		http.Error(w, "httpfence: the fencing token is stale", http.StatusPreconditionFailed)
+	case errors.Is(err, fencing.ErrToken):
+		http.Error(w, "httpfence: the fencing token is malformed, repeated, zero or too large", http.StatusBadRequest)
+	case errors.Is(err, fencing.ErrResource):
+		http.Error(w, "httpfence: the resource's name is missing, malformed or too long", http.StatusBadRequest)
 	default:
-		err = errors.New("httpfence: the fencing token could not be checked")
+		http.Error(w, "httpfence: the fencing token could not be checked", http.StatusServiceUnavailable)
 	}
-	http.Error(w, err.Error(), status)
 }

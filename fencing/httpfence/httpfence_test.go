@@ -269,3 +269,20 @@ func TestTransportTakesABareRequest(t *testing.T) {
 type roundTripFunc func(*http.Request) (*http.Response, error)
 
 func (f roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+// An application wraps the guard's error, or joins it with others, before it calls Refuse.
+func TestRefuseSendsNoTextOfTheError(t *testing.T) {
+	for cause, status := range map[error]int{
+		ErrMissing:          http.StatusPreconditionRequired,
+		fencing.ErrStale:    http.StatusPreconditionFailed,
+		fencing.ErrToken:    http.StatusBadRequest,
+		fencing.ErrResource: http.StatusBadRequest,
+		io.EOF:              http.StatusServiceUnavailable,
+	} {
+		w := httptest.NewRecorder()
+		Refuse(w, errors.Join(errors.New("held by pod-3"), cause))
+		if w.Code != status || strings.Contains(w.Body.String(), "pod-3") {
+			t.Errorf("%v: the client was told %d %q", cause, w.Code, w.Body)
+		}
+	}
+}
