@@ -60,11 +60,13 @@ var errorStatuses = []struct {
 //
 // After 409, 503 and 504, the client may retry if the work is idempotent or the application's database records what was
 // already done.
+//
+// Log err, and send the client a fixed text such as http.StatusText. The text of err can name the holder and addresses.
 func HTTPStatus(err error) int { return statusFor(err).http }
 
 // GRPCCode is like HTTPStatus, but returns a gRPC code: INVALID_ARGUMENT, ABORTED, RESOURCE_EXHAUSTED, UNAVAILABLE,
 // DEADLINE_EXCEEDED, CANCELLED, UNKNOWN or OK. The code is a plain number, so that this package does not link gRPC. Use
-// it as in status.Error(codes.Code(app.GRPCCode(err)), err.Error()).
+// it as in status.Error(codes.Code(app.GRPCCode(err)), "the payment failed").
 func GRPCCode(err error) uint32 { return statusFor(err).grpc }
 
 func statusFor(err error) status {

@@ -19,12 +19,12 @@ type store struct {
 func (s *store) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	var w write
 	if err := json.NewDecoder(r.Body).Decode(&w); err != nil {
-		http.Error(rw, err.Error(), http.StatusBadRequest)
+		http.Error(rw, "the body is not a write", http.StatusBadRequest)
 		return
 	}
 	token, err := httpfence.Token(r.Header)
 	if err != nil {
-		http.Error(rw, err.Error(), http.StatusBadRequest)
+		httpfence.Refuse(rw, err)
 		return
 	}
 	s.history.addWrite(w)

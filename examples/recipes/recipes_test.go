@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"maps"
 	"net"
 	"net/http"
@@ -30,6 +31,7 @@ func oneAtATime(node *quorumlock.Node, resource func(*http.Request) string, next
 		defer stop()
 		hold, err := node.Acquire(patience, resource(r), quorumlock.MaxQueue(20))
 		if err != nil {
+			slog.Warn("a request did not get its lock", "err", err)
 			status := app.HTTPStatus(err) // 409 after waiting 5 s, 429 if 20 are waiting, 503 without a quorum
 			http.Error(w, http.StatusText(status), status)
 			return

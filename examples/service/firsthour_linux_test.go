@@ -86,7 +86,7 @@ func TestFirstHour(t *testing.T) {
 var logRecord = regexp.MustCompile(`(?m)^\S+ \S+ (INFO|WARN|ERROR) .*$`)
 
 // ofService matches the records of the tutorial's own functions.
-var ofService = regexp.MustCompile(`INFO (exporting|reporting|polling) `)
+var ofService = regexp.MustCompile(`INFO (exporting|reporting|polling) |WARN paying failed `)
 
 // unwanted matches intermediate steps, and a warning for which the tutorial gives no cause. Other warnings are
 // allowed, since a busy machine causes real ones.

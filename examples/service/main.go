@@ -118,7 +118,7 @@ func (s *service) pay(w http.ResponseWriter, r *http.Request) {
 		return s.ledger.pay(ctx, invoice, token)
 	})
 	if err != nil {
-		http.Error(w, err.Error(), app.HTTPStatus(err))
+		fail(w, r, err)
 		return
 	}
 	s.show(w, r)
@@ -129,13 +129,20 @@ func (s *service) show(w http.ResponseWriter, r *http.Request) {
 	invoice := "invoice/" + r.PathValue("number")
 	switch token, err := s.ledger.payment(r.Context(), invoice); {
 	case err != nil:
-		http.Error(w, err.Error(), http.StatusInternalServerError)
+		fail(w, r, err)
 	case token.IsZero():
 		http.Error(w, invoice+" is not paid", http.StatusNotFound)
 	default:
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		fmt.Fprintf(w, "%s is paid, with fencing token %s\n", invoice, token)
 	}
+}
+
+// fail sends only the status, because the error can name the lock's holder or the database.
+func fail(w http.ResponseWriter, r *http.Request, err error) {
+	slog.Warn("a request failed", "path", r.URL.Path, "error", err)
+	status := app.HTTPStatus(err)
+	http.Error(w, http.StatusText(status), status)
 }
 
 // export runs on one of the processes. When that one ends or fails, another takes over.
