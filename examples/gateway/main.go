@@ -9,6 +9,7 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"io"
 	"os"
@@ -59,7 +60,11 @@ func run(ctx context.Context, out io.Writer) error {
 
 // direct runs the replicas and starts all else.
 func direct(ctx context.Context, dir string, out io.Writer) error {
-	c, err := open(dir)
+	token := rand.Text()
+	if err := os.Setenv(tokenEnv, token); err != nil { // the workers inherit it
+		return err
+	}
+	c, err := open(dir, token)
 	defer c.close()
 	if err != nil {
 		return err
