@@ -172,8 +172,8 @@ func (a *Admin) ForceClose(ctx context.Context, id sessions.ID, audit Audit) err
 // first. Never call it automatically after a rejection: a cluster that has been replaced would overwrite its successor.
 //
 // Holds keep their tokens, so a holder must acquire its lock again. A reader that joins earlier readers shares their
-// old token. Locks with [Linger] are recalled as by [Admin.RequestYield], and have old tokens until their process learns
-// of that. All locks of the fast tier are lost, as when the replica that grants them crashes.
+// old token. Locks with [Linger] stop lingering, and have old tokens until their process learns of that.
+// All locks of the fast tier are lost, as when the replica that grants them crashes.
 //
 // With Options.Discover, the floor comes from the time on which most instances agree. Otherwise it comes from this
 // replica's clock.

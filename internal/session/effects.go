@@ -90,8 +90,9 @@ func (g *Group) handleOwnEffectLocked(e *lockfsm.Effect, src effectDetails) {
 		}
 	case lockfsm.YieldRequested:
 		if req := g.requestLocked(e); req != nil {
-			if req = req.stopCachingLocked(); req.wasGranted() {
-				audit, _ := machine.AuditOf(e.Note) // who asked, and why
+			req = req.stopCachingLocked()
+			audit, _ := machine.AuditOf(e.Note) // who asked, and why
+			if isOnlyRecall := audit.By == ""; !isOnlyRecall && req.wasGranted() {
 				req.notifyYieldLocked(locktype.YieldRequest{Audit: audit})
 			}
 		}

@@ -44,7 +44,7 @@ func (r *Replica) RaiseTokens(ctx context.Context, audit locktype.Audit, clockLe
 			return 0, err
 		}
 	}
-	if err := proc.Parallel(r.Groups, func(g *Group) error { return recallCachedLocksUpTo(ctx, g, floor, audit) }); err != nil {
+	if err := proc.Parallel(r.Groups, func(g *Group) error { return recallCachedLocksUpTo(ctx, g, floor, audit.Reason) }); err != nil {
 		return 0, err
 	}
 	return floor, nil
@@ -96,8 +96,9 @@ func (r *Replica) revokeSlotUpTo(ctx context.Context, slot int, floor fencing.To
 const maxParallelRecalls = 64
 
 // recallCachedLocksUpTo recalls each cached lock whose token is not above floor. Its process would otherwise go on granting
-// it with the tokens that follow that one. A request to yield is a recall.
-func recallCachedLocksUpTo(ctx context.Context, g *Group, floor fencing.Token, audit locktype.Audit) error {
+// it with the tokens that follow that one. The recall is a request to yield that names no operator, which no holder sees:
+// the lock may have another holder by the time it is applied.
+func recallCachedLocksUpTo(ctx context.Context, g *Group, floor fencing.Token, reason string) error {
 	var names []string
 	for page := range lockfsm.Pages { // the state machine can apply entries between two pages
 		g.Machine.View(func(state lockfsm.View) {
@@ -112,7 +113,7 @@ func recallCachedLocksUpTo(ctx context.Context, g *Group, floor fencing.Token, a
 	recalls.SetLimit(maxParallelRecalls)
 	for _, name := range names {
 		recalls.Go(func() error {
-			err := g.Call(ctx, name, wire.Command{Op: wire.RequestYield, Name: name, Extras: &wire.Extras{By: audit.By, Reason: audit.Reason}})
+			err := g.Call(ctx, name, wire.Command{Op: wire.RequestYield, Name: name, Extras: &wire.Extras{Reason: reason}})
 			if errors.Is(err, errs.ErrNotHeld) { // the hold has ended meanwhile
 				return nil
 			}

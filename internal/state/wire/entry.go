@@ -27,7 +27,7 @@ const (
 	Resize             Op = 11 // changes the number of permits of a counted lock (a semaphore)
 	Revoke             Op = 12 // forcibly ends a hold
 	Evict              Op = 13 // forcibly ends a session
-	RequestYield       Op = 14 // asks the holders to release a lock
+	RequestYield       Op = 14 // asks the holders to release a lock; without By, it only recalls a cached lock
 	FireTimer          Op = 15 // reports that a timer of a hold or a lock has elapsed
 
 	Publish   Op = 16 // changes the value of a hold

@@ -2,6 +2,7 @@ package scenarios
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -90,9 +91,42 @@ func TestRaiseRecallsLingeringLocks(t *testing.T) {
 		simtest.Elapse(time.Second)
 		require.NoError(t, inUse.Validate(simtest.Soon(t)))
 		require.Less(t, inUse.Token(), floor)
+		require.Empty(t, inUse.YieldRequests())
 		require.NoError(t, inUse.Release(t.Context()))
 		for _, name := range append(names, "in use") {
 			require.Greater(t, acquire(name).Token(), floor, name)
+		}
+	})
+}
+
+// A lingering lock can pass to an ordinary holder while its recall is on the way.
+func TestRaiseAsksNoHolderToYield(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		simtest.AwaitFeatureLevel(t, l.Nodes, wire.Version)
+		former, operator := client(), l.Nodes[2]
+		var names []string
+		for i := range 200 {
+			simtest.Elapse(5 * time.Millisecond) // the clock passes the block of the last lock
+			names = append(names, fmt.Sprint("name/", i))
+			require.NoError(t, simtest.Acquired(t, former, names[i], quorumlock.Linger(5*time.Second)).Release(t.Context()))
+		}
+
+		s.AlterAll(func(s *simlog.Sim) { s.Faults.Delay = 20 * time.Millisecond })
+		holds := make([]*quorumlock.Hold, len(names))
+		var successors sync.WaitGroup
+		for i, name := range names {
+			successors.Go(func() {
+				simtest.Elapse(session.MaxTokenAhead + time.Duration(i)*time.Millisecond) // while the raise recalls the locks
+				var err error
+				holds[i], err = l.Nodes[1].Acquire(simtest.Soon(t), name)
+				assert.NoError(t, err)
+			})
+		}
+		raise(t, operator)
+		successors.Wait()
+		simtest.Elapse(time.Second)
+		for i, hold := range holds {
+			require.Empty(t, hold.YieldRequests(), names[i])
 		}
 	})
 }
