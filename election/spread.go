@@ -9,7 +9,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/quorumlock/quorumlock"
-	internalnode "github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -112,11 +111,6 @@ type spreadCall struct {
 
 // wake asks for a new plan.
 func (s *spreadCall) wake() { proc.Signal(s.changed) }
-
-// warn adds a warning to the node's Status until remove is called.
-func (s *spreadCall) warn(problem string, err error) (remove func()) {
-	return impl(s.node).AddWarning(fmt.Sprintf("spread %s: %s: %s", check.Quote(s.prefix), problem, internalnode.PublicErrorText(err)))
-}
 
 func (s *spreadCall) updateStats(update func(*quorumlock.SpreadStats)) {
 	impl(s.node).SpreadStats().Update(s.prefix, update)

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	internalnode "github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/spread"
 )
 
@@ -148,14 +150,14 @@ func (w *standingWarning) set(call *spreadCall, problem string, err error) {
 		w.clear()
 		return
 	}
-	text := fmt.Sprint(problem, err)
+	text := fmt.Sprintf("spread %s: %s: %s", check.Quote(call.prefix), problem, internalnode.ShortErrorText(err))
 	if text == w.text {
 		return
 	}
 	w.clear()
 	withStack(call.log, err).Warn(problem, "err", err)
 	w.text = text
-	w.remove = call.warn(problem, err)
+	w.remove = impl(call.node).AddWarning(text)
 }
 
 func (w *standingWarning) clear() {

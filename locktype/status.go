@@ -23,8 +23,8 @@ type Status struct {
 	// Warnings describes conditions that need attention: missing voters, a zone or machine whose loss would lose the quorum,
 	// ElectionTimeout differing between replicas, a scheduled job that cannot run because a wrong clock put its last
 	// run in the future, CPU starvation, a slow disk, a rejected process of another cluster, a slow snapshot
-	// transfer, or a spread whose list cannot be read. Failing elections and keys share one warning, which has the last
-	// error with the usual credentials masked.
+	// transfer, or a spread whose list cannot be read. Failing elections and keys share one warning, which has the
+	// beginning of the last error.
 	Warnings []string
 	Level    int   // feature level: the version of the log format in force, as seen by this replica; a replica that does not support it stops
 	MaxLevel int   // the highest feature level that this version supports

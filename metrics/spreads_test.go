@@ -54,6 +54,7 @@ func TestSpreadHasNoSeriesForEachKey(t *testing.T) {
 		require.NoError(t, err)
 		for _, f := range families {
 			require.NotRegexp(t, `key-(a|b|capped-)`, f.String()) // the quota has its own prefix as a label
+			require.NotContains(t, f.String(), "no such tenant", "an error may have secrets")
 		}
 
 		listFails.Store(true)

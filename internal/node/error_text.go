@@ -2,52 +2,20 @@ package node
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 	"unicode"
 )
 
 const (
 	maxErrorText = 300 // bytes of an error that a warning shows
-	// maxMaskedText bounds the work for a huge error. It is far above maxErrorText, because a credential may be
-	// recognizable only by what follows it, such as the "@" after a URL's password.
-	maxMaskedText = 8 << 10
-
-	mask = "***"
+	// maxScannedText bounds the work for a huge error. It is above maxErrorText, because white space shrinks.
+	maxScannedText = 4 * maxErrorText
 )
 
-// secretName matches the end of a name whose value is a credential, such as "db_password" or "X-Amz-Signature".
-const secretName = `(?:pass(?:word|wd|phrase)|(?:\b|_)pass|pwd|secret|token|credentials?|signature|\bsig|` +
-	`(?:api|access|account|private|secret)[_-]?key|[?&]key)`
-
-// credentialForms match the usual credentials. The groups "before" and "after" are the text that stays.
-var credentialForms = []*regexp.Regexp{
-	// A PEM key, even one that is cut short.
-	regexp.MustCompile(`(?P<before>-----BEGIN [A-Z ]*PRIVATE KEY-----).*`),
-	// A URL's user information. The user name may be a token, and a password may have an unescaped "@", "/" or space.
-	regexp.MustCompile(`(?P<before>://)(?:[^\s/:]*:\S*|[^\s/]+|[^\s/:]*:[^/@"]*)(?P<after>@)`),
-	// The same without a scheme, as in MySQL's "user:password@tcp(host)/db".
-	regexp.MustCompile(`(?P<before>[\w.-]:)[^\s/]\S*(?P<after>@)`),
-	// net/url quotes the password as a port if it contains a "/", "?" or "#".
-	regexp.MustCompile(`(?P<before>invalid port ":)[^"]*`),
-	// HTTP headers.
-	regexp.MustCompile(`(?i)(?P<before>(?:authorization|cookie)\\?["']? ?[:=] ?\[?\\?["']?)[^"'\]]+`),
-	regexp.MustCompile(`(?i)(?P<before>\b(?:bearer|basic) )[\w.~+/=-]{16,}`),
-	// A JSON Web Token.
-	regexp.MustCompile(`\beyJ[\w-]+\.[\w-]+\.[\w-]*`),
-	// A named value, as in a query, a connection string, JSON, YAML, a printed struct or a command line.
-	regexp.MustCompile(`(?i)(?P<before>` + secretName + `\\?["']? ?[:=] ?|--[\w-]*` + secretName + ` )` +
-		`(?:\\".*?(?:\\"|$)|"(?:\\.|[^"\\])*"?|'(?:\\.|[^'\\])*'?|\{[^}]*\}?|[^\s&]+)`),
-}
-
-// PublicErrorText returns the text of an application's error for Status.Warnings, whose readers may not be
-// authenticated. The text is one short line, with the usual credentials masked.
-func PublicErrorText(err error) string {
-	text := oneLine(truncateText(errorText(err), maxMaskedText))
-	for _, form := range credentialForms {
-		text = form.ReplaceAllString(text, "${before}"+mask+"${after}")
-	}
-	return truncateText(text, maxErrorText)
+// ShortErrorText returns the text of an application's error as one short, printable line. That text may have secrets, so it
+// belongs only in Status.Warnings, which no other process receives.
+func ShortErrorText(err error) string {
+	return truncateText(oneLine(truncateText(errorText(err), maxScannedText)), maxErrorText)
 }
 
 // errorText calls the Error method, which panics if err holds a nil pointer, for example.
