@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/engine/replica"
+	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
 // A risk is a configuration problem that does no harm yet but should be fixed.
@@ -46,11 +46,11 @@ func (m *Monitor) addressRisk(addresses map[uint64]string) string {
 	own := m.address
 	for _, id := range slices.Sorted(maps.Keys(addresses)) {
 		other := cmp.Or(addresses[id], own)
-		if id == m.ReplicaID() || replica.IsLoopback(own) == replica.IsLoopback(other) {
+		if id == m.ReplicaID() || hostport.IsLoopback(own) == hostport.IsLoopback(other) {
 			continue
 		}
 		loopback := own
-		if replica.IsLoopback(other) {
+		if hostport.IsLoopback(other) {
 			loopback = other
 		}
 		return fmt.Sprintf("replica %d is at %q and replica %d at %q: %q can be dialed only from its own machine",

@@ -8,7 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
-	"github.com/quorumlock/quorumlock/internal/engine/replica"
+	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 )
 
@@ -24,7 +24,7 @@ func (v *View) findQuorumOnOneMachine() []uint64 {
 	for id, address := range voters {
 		r := v.lastReport(address)
 		knowsMachine := r != nil && r.Machine != ""
-		if knowsMachine && !replica.IsLoopback(address) { // a cluster on loopback is meant to run on one machine
+		if knowsMachine && !hostport.IsLoopback(address) { // a cluster on loopback is meant to run on one machine
 			byMachine[r.Machine] = append(byMachine[r.Machine], id)
 		}
 	}

@@ -3,8 +3,6 @@ package replica
 import (
 	"fmt"
 	"maps"
-	"net"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -31,16 +29,6 @@ func CheckAddresses(report func(string, ...any), field string, addresses map[uin
 		}
 		seen[hostport.Canonical(addr)] = id
 	}
-}
-
-// IsLoopback reports whether addr can be dialed only from its own machine.
-func IsLoopback(addr string) bool {
-	host, _, err := net.SplitHostPort(hostport.Canonical(addr))
-	if err != nil {
-		return false
-	}
-	ip, err := netip.ParseAddr(host)
-	return err == nil && ip.IsLoopback()
 }
 
 // formatAddresses formats the addresses for a message, quoted and sorted by replica ID.

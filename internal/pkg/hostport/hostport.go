@@ -24,6 +24,12 @@ func Canonical(addr string) string {
 	return net.JoinHostPort(host, port)
 }
 
+// IsLoopback reports whether only this machine can reach addr. No name but localhost counts, since DNS can change.
+func IsLoopback(addr string) bool {
+	parsed, err := netip.ParseAddrPort(Canonical(addr))
+	return err == nil && parsed.Addr().IsLoopback()
+}
+
 // Same reports whether a and b are spellings of one address.
 func Same(a, b string) bool { return Canonical(a) == Canonical(b) }
 
