@@ -49,7 +49,7 @@ func withHost(address string) map[string]Options {
 	contact.Contacts = map[uint64]string{7: address}
 	return map[string]Options{
 		"Address": own, "Listen": listen, "Members[1]": member, "Contacts[7]": contact,
-		"Peers[1]": {Address: "b:7000", Peers: []string{"b:7000", address}, Dir: "somewhere"},
+		"Peers[1]": {Address: "b:7000", Peers: []string{"b:7000", address}, Dir: "somewhere", AllowPlaintext: true},
 	}
 }
 

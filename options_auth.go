@@ -24,13 +24,25 @@ func (o Options) Format(f fmt.State, verb rune) {
 
 // loadAuth sets o.auth from Secrets, TLS and AllowPlaintext, and reports what is wrong with them.
 func (o *Options) loadAuth(errorf func(string, ...any)) {
-	if o.AllowPlaintext && len(o.Secrets) == 0 && o.TLS == nil {
-		errorf("AllowPlaintext is set without Secrets or TLS. To turn authentication on, set Secrets too. To run without it, remove AllowPlaintext")
+	hasCredentials := len(o.Secrets) > 0 || o.TLS != nil
+	o.auth = peer.Auth{
+		Secrets:        o.deriveSecrets(errorf),
+		AllowPlaintext: hasCredentials && o.AllowPlaintext,
+		OnlyLoopback:   !hasCredentials && !o.AllowPlaintext,
 	}
-	o.auth = peer.Auth{Secrets: o.deriveSecrets(errorf), AllowPlaintext: o.AllowPlaintext}
 	o.Secrets = nil // the node needs only the derived keys
 	if err := o.loadTLS(); err != nil {
 		errorf("%w", err)
+	}
+}
+
+// checkPeerPort reports a peer port that would be open to other machines. With Discover, the instance also checks each
+// answer. Address counts even if Listen is loopback, because a proxy then forwards the other machines' connections.
+func (o *Options) checkPeerPort(errorf func(string, ...any)) {
+	if err := o.auth.CheckAddress(o.Address); err != nil && o.Address != "" {
+		errorf("Address %w", err)
+	} else if err := o.auth.CheckAddress(o.Listen); err != nil && o.Listen != "" {
+		errorf("Listen %w", err)
 	}
 }
 
@@ -75,7 +87,7 @@ func (o *Options) loadTLS() (err error) {
 }
 
 func (o *Options) warnOfPlaintext() {
-	if o.AllowPlaintext {
+	if o.auth.AllowPlaintext {
 		o.Logger.Warn(health.PlaintextWarning)
 	}
 }

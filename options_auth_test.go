@@ -21,17 +21,15 @@ import (
 func TestBadSecretsAreRefused(t *testing.T) {
 	good := strings.Repeat("g", 32)
 	for _, c := range []struct {
-		secrets        []string
-		allowPlaintext bool
-		want           string
+		secrets []string
+		want    string
 	}{
-		{[]string{""}, false, "Secrets[0] is empty. Make a secret with `openssl rand -base64 32`"},
-		{[]string{good, good[:31]}, false, "Secrets[1] has 31 characters"},
-		{slices.Repeat([]string{good}, 9), false, "Secrets has 9 secrets: the limit is 8"},
-		{nil, true, "AllowPlaintext is set without Secrets or TLS"},
+		{[]string{""}, "Secrets[0] is empty. Make a secret with `openssl rand -base64 32`"},
+		{[]string{good, good[:31]}, "Secrets[1] has 31 characters"},
+		{slices.Repeat([]string{good}, 9), "Secrets has 9 secrets: the limit is 8"},
 	} {
 		o := Dev()
-		o.Secrets, o.AllowPlaintext = c.secrets, c.allowPlaintext
+		o.Secrets = c.secrets
 		_, err := Open(o)
 		require.ErrorIs(t, err, ErrOptions)
 		require.ErrorContains(t, err, c.want)
@@ -96,4 +94,34 @@ func TestPrintedOptionsHideTheSecrets(t *testing.T) {
 	}
 	require.NotContains(t, printed.String(), secret)
 	require.Equal(t, []string{secret, secret}, o.Secrets)
+}
+
+func TestPeerPortNeedsCredentialsBeyondLoopback(t *testing.T) {
+	discover := func(context.Context) ([]string, error) { return nil, nil }
+	for want, o := range map[string]Options{
+		`Address "192.0.2.1:7000"`: {Discover: discover, Address: "192.0.2.1:7000"},
+		`Address "192.0.2.2:7000"`: {Discover: discover, Address: "192.0.2.2:7000", Listen: "127.0.0.1:7000"},
+		`Address "app-1:7000"`:     {Peers: []string{"app-1:7000"}, Address: "app-1:7000"},
+		`Listen ":7000"`:           {Discover: discover, Listen: ":7000"},
+		`Listen "[::]:7000"`:       {Peers: []string{"localhost:7000"}, Address: "localhost:7000", Listen: "[::]:7000"},
+		`Listen "0.0.0.0:7000"`:    {ReplicaID: 1, Join: true, Address: "127.0.0.1:7000", Listen: "0.0.0.0:7000"},
+	} {
+		o.Dir = t.TempDir()
+		_, err := o.complete()
+		require.ErrorIs(t, err, ErrOptions)
+		require.ErrorContains(t, err, want+" is not a loopback address")
+		require.ErrorContains(t, err, "Options.Secrets")
+
+		withSecret, plaintext := o, o
+		withSecret.Secrets, plaintext.AllowPlaintext = []string{strings.Repeat("s", 32)}, true
+		_, err = withSecret.complete()
+		require.NoError(t, err, want)
+		completed, err := plaintext.complete()
+		require.NoError(t, err, want)
+		require.Zero(t, completed.auth, "to its peers, the process looks like any other without credentials")
+	}
+	for _, address := range []string{"127.0.0.1:7000", "127.0.0.2:7000", "LOCALHOST:7000", "[::1]:7000", "[::ffff:127.0.0.1]:7000"} {
+		_, err := Options{Discover: discover, Address: address}.complete()
+		require.NoError(t, err, address)
+	}
 }

@@ -13,7 +13,7 @@ import (
 
 func good() Options {
 	return Options{
-		ReplicaID: 2, Address: "b:7000", Dir: "somewhere",
+		ReplicaID: 2, Address: "b:7000", Dir: "somewhere", AllowPlaintext: true,
 		Members: map[uint64]string{1: "a:7000", 2: "b:7000", 3: "[::1]:7000"},
 	}
 }

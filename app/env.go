@@ -14,7 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
-// FromEnv builds a node's options from environment variables. getenv is usually os.Getenv. Identical instances need one:
+// FromEnv builds a node's options from environment variables. getenv is usually os.Getenv. Identical instances need this one:
 //
 //	QUORUMLOCK_DISCOVER  a name that has the addresses of all instances, and a port, for [quorumlock.DNS]: app-peers:7000
 //
@@ -24,11 +24,12 @@ import (
 // In Kubernetes, also set QUORUMLOCK_STAYS_LISTED=true for Options.StaysListed. It applies only if QUORUMLOCK_DISCOVER
 // is one name. With a fixed list it is ignored, with a warning.
 //
-// In production, authenticate the peers with one of the first two variables. Neither may be empty if it is set:
+// Unless all addresses are on loopback, the peers need one of the first two variables, or certificates. Neither variable
+// may be empty if it is set:
 //
 //	QUORUMLOCK_SECRET           Options.Secrets: one secret, or during a rotation two, separated by a comma
 //	QUORUMLOCK_SECRET_FILE      the path of a file with the same contents, which is read once
-//	QUORUMLOCK_ALLOW_PLAINTEXT  true while authentication is being turned on or off: Options.AllowPlaintext
+//	QUORUMLOCK_ALLOW_PLAINTEXT  true to accept peers without credentials: Options.AllowPlaintext
 //
 // Replicas with stable addresses and disks use the following instead of QUORUMLOCK_DISCOVER.
 // All have the same values, except for their own address. Apart from QUORUMLOCK_PEERS, these are optional with

@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
 // A host runs one replica or instance. It persists across restarts.
@@ -79,6 +80,7 @@ func (h *host) applyOptions(o *quorumlock.Options) {
 	if h.configure != nil {
 		h.configure(o)
 	}
+	probe.AllowSimulatedNetwork(o)
 }
 
 // stop closes the node, simulating a power loss if crash is set.

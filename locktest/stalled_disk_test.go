@@ -96,6 +96,7 @@ func TestShutdownKeepsItsDeadlineOnAStalledDisk(t *testing.T) {
 
 		time.Sleep(time.Second)
 		probe.Install(&r.options, &lab.Hardware{Listen: lab.NewNetwork(1).Listen, Disk: lab.NewDisk()})
+		probe.AllowSimulatedNetwork(&r.options)
 		_, err = quorumlock.Open(r.options)
 		require.ErrorContains(t, err, "is in use by this process")
 

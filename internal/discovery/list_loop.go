@@ -25,6 +25,11 @@ func (in *Instance) listLoop() {
 		askedAt := in.Uptime()
 		addresses, err := in.discover(&timeout)
 		if err == nil {
+			// This comes before any use of the answer, so that the other instances never hear from this one.
+			if err := in.checkCredentialsFor(addresses); err != nil {
+				in.failList(err)
+				return
+			}
 			hasAnswered = true
 			addresses = in.latestAnswer(addresses, askedAt)
 			in.changeAddress(in.address.find(addresses))
@@ -32,8 +37,7 @@ func (in *Instance) listLoop() {
 		in.recordAnswer(addresses, err, askedAt)
 		in.askForLaterAnswer()
 		if !hasAnswered && errors.Is(err, errs.ErrOptions) {
-			in.Log.Error("this instance has failed", "err", err)
-			in.cfg.OnFailure(err)
+			in.failList(err)
 			return
 		}
 
@@ -54,6 +58,22 @@ func (in *Instance) listLoop() {
 			}
 		}
 	}
+}
+
+// checkCredentialsFor returns an error if the list names other machines, and the options do not allow that.
+func (in *Instance) checkCredentialsFor(addresses []string) error {
+	for _, address := range addresses {
+		if err := in.cfg.Engine.Auth.CheckAddress(address); err != nil {
+			return fmt.Errorf("%w: in the discovery list, %w", errs.ErrOptions, err)
+		}
+	}
+	return nil
+}
+
+// failList stops the node, because its options and its list cannot work together.
+func (in *Instance) failList(err error) {
+	in.Log.Error("this instance has failed", "err", err)
+	in.cfg.OnFailure(err)
 }
 
 func (in *Instance) recordAnswer(addresses []string, err error, askedAt time.Duration) {

@@ -231,6 +231,7 @@ func (w *fleet) startInstance(p *pod) {
 	if w.has(addressOption) {
 		o.Address = p.address
 	}
+	probe.AllowSimulatedNetwork(&o)
 	probe.Install(&o, &lab.Hardware{Listen: p.host.Listen, Dial: w.dialFor(p), Lookup: p.host.Lookup})
 	w.installDisk(&o, p)
 	bootedAt := p.bootedAt

@@ -27,7 +27,8 @@ const (
 	JoinAdvice = restartAdvice + ". If there is no cluster yet, or most of its voters have stopped for good, " +
 		"make sure that no instance runs outside the discovery list. Then start one instance without Join"
 	TurnAuthAdvice = "Give all processes the same setting, or undo the update. " +
-		"To turn authentication on or off, set Options.AllowPlaintext in one rolling update, and remove it in the next. " +
+		"To turn authentication on or off, first give every process both the credentials and Options.AllowPlaintext. " +
+		"Remove one of the two in the next rolling update. " +
 		"If the program calls app.FromEnv, that option is QUORUMLOCK_ALLOW_PLAINTEXT"
 	DirAdvice = "Give the instance a writable Dir or TMPDIR with free space. It retries by itself"
 )

@@ -6,7 +6,7 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// PlaintextWarning stands for as long as Options.AllowPlaintext is set.
+// PlaintextWarning stands for as long as Options.AllowPlaintext is set beside credentials.
 const PlaintextWarning = "Options.AllowPlaintext is set, so anyone who reaches the peer port can take any lock" + stepLabel +
 	"Remove AllowPlaintext in another rolling update, once this update has reached every process"
 

@@ -4,9 +4,12 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"net"
 	"slices"
 	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
 // Auth says how a process and its peers authenticate each other. Two processes connect if they share a secret, or if
@@ -15,8 +18,23 @@ type Auth struct {
 	Secrets      []Secret
 	Certificates *Certificates // may be nil
 
-	// AllowPlaintext also permits connections with peers that have neither secrets nor certificates.
+	// AllowPlaintext lets a process with credentials also connect with peers that have none. A process without
+	// credentials must not set it: it would announce that it prefers TLS, and peers with credentials would refuse it.
 	AllowPlaintext bool
+	// OnlyLoopback is set if the program has given no credentials, and has not allowed plaintext either.
+	OnlyLoopback bool
+}
+
+// CheckAddress returns an error if the process lacks the credentials to be part of a cluster with this address.
+func (a Auth) CheckAddress(address string) error {
+	if !a.OnlyLoopback || hostport.IsLoopback(address) {
+		return nil
+	}
+	return fmt.Errorf("%.300q is not a loopback address, so the peer port needs credentials. "+
+		"Give every process the same secret from \"openssl rand -base64 32\" in Options.Secrets, or set Options.TLS. "+
+		"If the cluster already runs without them, set Options.AllowPlaintext, which lets anyone who reaches the port take any lock. "+
+		"app.FromEnv reads QUORUMLOCK_SECRET and QUORUMLOCK_ALLOW_PLAINTEXT. "+
+		"See https://github.com/quorumlock/quorumlock/blob/main/docs/SECURITY.md", address)
 }
 
 func (a Auth) usesTLS() bool { return len(a.Secrets) > 0 || a.Certificates != nil }

@@ -34,6 +34,7 @@ func (s *Sim) Options(id uint64) quorumlock.Options {
 	o := quorumlock.Options{
 		ReplicaID: id, Address: simlog.Address(id), Members: members, Join: members == nil, Dir: os.TempDir(),
 		Owner: fmt.Sprintf("owner-%d", id), Logger: testenv.Logger(nil),
+		AllowPlaintext: true, // nothing listens at the simulated addresses
 	}
 	start := time.Now()
 	probe.SetLeaseClock(&o, func() time.Duration { return time.Since(start) + time.Hour })

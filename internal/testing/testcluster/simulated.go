@@ -22,6 +22,7 @@ func Simulated(t testing.TB, replicas int) (*simlog.Sim, func(*quorumlock.Option
 	}
 	return sim, func(o *quorumlock.Options) {
 		o.Address, o.Members = members[o.ReplicaID], members
+		probe.AllowSimulatedNetwork(o)
 		probe.InstallEngine(o, sim.OpenReplica, func() time.Duration { return time.Hour + time.Since(begun) })
 	}
 }
