@@ -190,7 +190,7 @@ func TestProbes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ask := func(h http.Handler) (int, string) {
 			w := httptest.NewRecorder()
-			h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
+			h.ServeHTTP(w, testenv.Local(httptest.NewRequest(http.MethodGet, "/", nil)))
 			text, err := io.ReadAll(w.Body)
 			require.NoError(t, err)
 			return w.Code, string(text)

@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
 	internalnode "github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/origin"
 )
 
 // Live returns the handler for a liveness probe. It responds with 503 when a restart would help:
@@ -20,8 +22,10 @@ import (
 //   - One of the checks, such as that of election.Watchdog, returns an error.
 //
 // A restart does not restore a lost quorum, so the probe still succeeds without one.
+//
+// Only a caller on this machine gets the cause of a failure. Other callers get the status code and the health level.
 func Live(node *quorumlock.Node, checks ...func() error) http.Handler {
-	return probe(func(context.Context) (string, error) {
+	return probe(node, func(context.Context) (string, error) {
 		for _, check := range checks {
 			if err := check(); err != nil {
 				return "", err
@@ -45,8 +49,11 @@ func Live(node *quorumlock.Node, checks ...func() error) http.Handler {
 // With Options.Discover there is one exception, since a new cluster may wait for addresses that only the update can
 // remove. If listed addresses have been silent for 35 s, with no sign of a quorum or of a wrong configuration, it
 // responds with 200 and says so in the body. That does not apply with Options.Join, or once it has found the node ready.
+//
+// Only a caller on this machine gets the cause, which names instances and addresses. Other callers get the status code
+// and the health level.
 func Ready(node *quorumlock.Node) http.Handler {
-	return probe(func(ctx context.Context) (string, error) {
+	return probe(node, func(ctx context.Context) (string, error) {
 		s, report := (*internalnode.Node)(node).Diagnose()
 		if s.Err != nil {
 			return "", s.Err
@@ -76,17 +83,24 @@ func checkReady(s *quorumlock.Status, message string) error {
 const bodyReadTimeout = time.Second
 
 // probe returns a handler that responds with 503 and the error if check fails, and otherwise with 200 and the body.
-func probe(check func(context.Context) (body string, err error)) http.Handler {
+// A caller from another machine gets neither text.
+func probe(node *quorumlock.Node, check func(context.Context) (body string, err error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ContentLength != 0 {
 			// Probes ignore the body, but net/http reads up to 256 KiB of it before it responds.
 			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyReadTimeout))
 		}
 		body, err := check(r.Context())
-		if err != nil {
+		switch isLocal := origin.IsLocal(r); {
+		case err != nil && isLocal:
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			return
+		case err != nil:
+			level := node.Status().Health.Level
+			http.Error(w, fmt.Sprintf("the probe has failed, and the health is %q: ask on localhost for the cause", level), http.StatusServiceUnavailable)
+		case isLocal:
+			_, _ = fmt.Fprintln(w, body)
+		default:
+			_, _ = fmt.Fprintln(w, "ok")
 		}
-		_, _ = w.Write([]byte(body + "\n"))
 	})
 }

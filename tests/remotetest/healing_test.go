@@ -50,7 +50,7 @@ func (p *pod) ServeHTTP(w http.ResponseWriter, r *http.Request) { (*p.handler.Lo
 
 func (p *pod) ready() bool {
 	w := httptest.NewRecorder()
-	p.probe.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
+	p.probe.ServeHTTP(w, testenv.Local(httptest.NewRequest(http.MethodGet, "/", nil)))
 	return w.Code == http.StatusOK
 }
 

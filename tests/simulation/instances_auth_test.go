@@ -152,6 +152,6 @@ func (w *fleet) awaitHealth(when string) {
 
 func passesProbe(p *pod) bool {
 	response := httptest.NewRecorder()
-	app.Ready(p.life.node).ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/ready", nil))
+	app.Ready(p.life.node).ServeHTTP(response, testenv.Local(httptest.NewRequest(http.MethodGet, "/ready", nil)))
 	return response.Code == http.StatusOK
 }

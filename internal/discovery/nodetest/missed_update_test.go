@@ -258,7 +258,7 @@ func TestCheckOfCredentialsOutlivesAShortProbe(t *testing.T) {
 		require.NoError(t, added.Ready(testenv.Within(t, time.Minute)))
 		probe := func() *httptest.ResponseRecorder {
 			w := httptest.NewRecorder()
-			app.Ready(added.Node).ServeHTTP(w, httptest.NewRequestWithContext(testenv.Within(t, 100*time.Millisecond), http.MethodGet, "/ready", nil))
+			app.Ready(added.Node).ServeHTTP(w, testenv.Local(httptest.NewRequestWithContext(testenv.Within(t, 100*time.Millisecond), http.MethodGet, "/ready", nil)))
 			return w
 		}
 		require.Contains(t, probe().Body.String(), "checking that the running processes accept")

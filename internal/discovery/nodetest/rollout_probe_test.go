@@ -27,7 +27,7 @@ const probeWait = 40 * time.Second
 func pollProbe(in *testcluster.Node, limit time.Duration) (passed bool, body string) {
 	for deadline := time.Now().Add(limit); ; time.Sleep(time.Second) {
 		w := httptest.NewRecorder()
-		app.Ready(in.Node).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/ready", nil))
+		app.Ready(in.Node).ServeHTTP(w, testenv.Local(httptest.NewRequest(http.MethodGet, "/ready", nil)))
 		if w.Code == http.StatusOK || !time.Now().Before(deadline) {
 			return w.Code == http.StatusOK, w.Body.String()
 		}

@@ -31,6 +31,7 @@ var mayImport = map[string][]string{
 	"internal/boottime": {},
 	"internal/holdctx":  {"internal/pkg/errs"},
 	"internal/link":     {"fencing"},
+	"internal/origin":   {},
 	"internal/typed":    {},
 
 	// The replicated log, which knows nothing of locks.
@@ -76,9 +77,9 @@ var mayImport = map[string][]string{
 	".":                           role("internal/node", "internal/cluster/backup", "internal/cluster/health", "internal/cluster/members", "internal/holdctx", "internal/session", "internal/session/quota", "internal/protocol", "internal/engine/...", "internal/boottime", "internal/link", "internal/typed"),
 
 	// Packages built on the public API.
-	"app":                    {".", "fencing", "internal/node", "internal/pkg/hostport", "internal/pkg/logqueue", "internal/pkg/secrets", "internal/typed"},
+	"app":                    {".", "fencing", "internal/node", "internal/origin", "internal/pkg/hostport", "internal/pkg/logqueue", "internal/pkg/secrets", "internal/typed"},
 	"election":               {"internal/pkg/backoff", "internal/pkg/check", "internal/pkg/cron", "internal/pkg/spread", "internal/pkg/proc", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
-	"dashboard":              {".", "dashboard/api", "queue", "sessions", "fencing", "internal/typed", "internal/node", "internal/protocol", "internal/engine/raft", "internal/cluster/health", "internal/pkg/cron", "internal/pkg/spread"},
+	"dashboard":              {".", "dashboard/api", "queue", "sessions", "fencing", "internal/typed", "internal/node", "internal/origin", "internal/protocol", "internal/engine/raft", "internal/cluster/health", "internal/pkg/cron", "internal/pkg/spread"},
 	"dashboard/...":          {}, // programs that read the JSON link no Raft
 	"cmd/...":                {"internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed", "internal/cluster/health"},
 	"adapters/...":           {".", "fencing", "adapters/internal/...", "locktest"},
@@ -87,7 +88,7 @@ var mayImport = map[string][]string{
 	"metrics":                {".", "sessions"},
 	"metrics/...":            {".", "metrics", "locktest", "fencing"},
 	"tracing":                {"."},
-	"remote":                 {".", "fencing", "remote/quorumlockv1", "remote/quorumlockv1/...", "internal/link", "internal/typed"},
+	"remote":                 {".", "fencing", "remote/quorumlockv1", "remote/quorumlockv1/...", "internal/link", "internal/origin", "internal/typed"},
 	"remote/...":             {"remote/..."},
 	"remote/regions":         {".", "remote", "fencing"},
 	"locktest":               {".", "sessions", "fencing", "internal/link", "internal/testing/lab", "internal/testing/probe", "internal/testing/simnet"},

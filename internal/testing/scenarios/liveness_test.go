@@ -90,7 +90,7 @@ func (f deafFunction) probeAfter(wait time.Duration) int {
 	time.Sleep(wait)
 	synctest.Wait()
 	response := httptest.NewRecorder()
-	app.Live(f.Node(1)).ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/live", nil))
+	app.Live(f.Node(1)).ServeHTTP(response, testenv.Local(httptest.NewRequest(http.MethodGet, "/live", nil)))
 	return response.Code
 }
 

@@ -3,6 +3,7 @@ package main
 // The API since afb84e41. Earlier releases are built without this file.
 
 import (
+	"io"
 	"net/http"
 	"net/http/httptest"
 
@@ -30,10 +31,16 @@ func (d *Driver) Leads(_ protocol.None, leads *bool) error {
 
 // Probe returns the body of a failed app.Ready, or "" if it passes.
 func (d *Driver) Probe(_ protocol.None, failure *string) error {
-	w := httptest.NewRecorder()
-	app.Ready(d.node).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/ready", nil))
-	if w.Code != http.StatusOK {
-		*failure = w.Body.String()
+	server := httptest.NewServer(app.Ready(d.node)) // only a local caller gets the cause
+	defer server.Close()
+	response, err := server.Client().Get(server.URL)
+	if err != nil {
+		return err
 	}
-	return nil
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if response.StatusCode != http.StatusOK {
+		*failure = string(body)
+	}
+	return err
 }
