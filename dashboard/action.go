@@ -37,6 +37,10 @@ const (
 	RaiseTokens  Kind = "raise-tokens"  // Admin.RaiseTokens; no page has a button for it
 	TakeLock     Kind = "take-lock"     // acquires the lock Name for an HTTP client; enabled by Options.MaxHolds
 
+	// Read is any request for a page, its JSON or its live changes. Options.Authorize is not asked about it for a client on
+	// this machine.
+	Read Kind = "read"
+
 	// These need Options.ChangeMembers, and are available as JSON only. If a change takes longer than a few seconds,
 	// the response has status 202. Repeat the request to continue the change.
 	AddReplica     Kind = "add-replica"     // Admin.AddReplica of Replica at Address
@@ -44,7 +48,7 @@ const (
 	ReplaceReplica Kind = "replace-replica" // Admin.ReplaceReplica of Dead by Replica at Address
 )
 
-// actionKinds maps URL paths to actions. TakeLock is absent, because serveHold serves it.
+// actionKinds maps URL paths to actions. Read has no path of its own, and serveHold serves TakeLock.
 var actionKinds = map[string]Kind{string(ForceRelease): ForceRelease, string(ForceClose): ForceClose, string(RequestYield): RequestYield,
 	string(Transfer): Transfer, string(Backup): Backup, string(ForgetJob): ForgetJob, string(RaiseTokens): RaiseTokens,
 	string(AddReplica): AddReplica, string(RemoveReplica): RemoveReplica, string(ReplaceReplica): ReplaceReplica}
@@ -62,7 +66,7 @@ var successMessages = map[string]string{
 	string(ForgetJob):    "The record of the job was deleted.",
 }
 
-// An Action is a change that a client requests.
+// An Action is what a client requests: a change, or to read.
 type Action struct {
 	Kind    Kind
 	Name    string        // lock name for ForceRelease, RequestYield and TakeLock; job name for ForgetJob
@@ -87,7 +91,6 @@ const (
 // serveAction checks and performs the requested action. Authorize is called last, so it sees only actions that have
 // passed all other checks.
 func (h *handler) serveAction(resp *responder, kind Kind) error {
-	resp.wantsJSON = resp.wantsJSON || mediaType(resp.r) == "application/json" // a JSON request gets a JSON response, also for errors
 	if h.opts.Authorize == nil {
 		return &httpError{http.StatusForbidden, "Actions are not enabled: the application must set Authorize in dashboard.Options."}
 	}

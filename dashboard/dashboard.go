@@ -19,15 +19,17 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/origin"
 )
 
-// Options configure the dashboard. The zero value shows everything and allows no changes.
+// Options configure the dashboard. The zero value shows everything to callers on this machine, and allows no changes.
 type Options struct {
 	// Title is shown at the top of each page. Default: quorumlock.
 	Title string
 	// Authorize decides whether a client may perform an action. An error rejects the action with status 403, and the
-	// client sees the error's text. Authorize runs once before each action, after all other checks. If it is nil, no
-	// client may change anything.
+	// client sees the error's text. Authorize runs once before each change, after all other checks. It is also asked
+	// about [Read], for each request of a reader on another machine or behind a proxy. If it is nil, no client may change
+	// anything, and only clients on this machine may read.
 	Authorize func(*http.Request, Action) error
 	// User returns the name of a request's user. The name is reported to the lock holders that an action affects, and
 	// identifies the client for per-client limits. Default: users type their name with each action, and clients are
@@ -134,7 +136,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		accept := r.Header.Get("Accept")
 		wantsJSON = strings.Contains(accept, "application/json") && !strings.Contains(accept, "text/html")
 	}
-	resp := &responder{h: h, w: w, r: r, wantsJSON: wantsJSON, pageName: name}
+	resp := &responder{h: h, w: w, r: r, wantsJSON: wantsJSON, pageName: name, mayRead: origin.IsLocal(r)}
 	if err := h.route(resp, name); err != nil {
 		resp.writeError(err)
 	}
@@ -145,10 +147,20 @@ func (h *handler) route(resp *responder, name string) error {
 	kind, isAction := actionKinds[name]
 	p, isPage := pages[name]
 	methods := []string{http.MethodGet, http.MethodHead}
-	switch {
-	case !h.hostAllowed(resp.r.Host):
+	if !h.hostAllowed(resp.r.Host) {
 		return &httpError{http.StatusMisdirectedRequest, fmt.Sprintf("The host %.64q is not allowed. "+
 			"To allow it, add it to dashboard.Options.AllowedHosts.", resp.r.Host)}
+	}
+	// A program's action returns no page, so it needs only its own permission.
+	if isProgramAction := name == "hold" || isAction && mediaType(resp.r) == "application/json"; isProgramAction {
+		resp.wantsJSON = true
+	} else if !resp.mayRead {
+		if err := h.authorizeRead(resp.r); err != nil {
+			return err
+		}
+		resp.mayRead = true
+	}
+	switch {
 	case isAction || name == "hold":
 		methods = []string{http.MethodPost}
 	case !isPage && name != "events" && !isStaticFile(name):
@@ -281,6 +293,7 @@ type responder struct {
 	r         *http.Request
 	wantsJSON bool
 	pageName  string // name of the requested page
+	mayRead   bool   // the client may see pages
 
 	stale bool // the data may be out of date
 }
@@ -290,6 +303,10 @@ func (rs *responder) writeError(err error) {
 	text := err.Error()
 	if errors.Is(err, quorumlock.ErrNoQuorum) {
 		text = "No quorum: a majority of the replicas did not respond in time (" + text + ")."
+	}
+	if !rs.mayRead && !rs.wantsJSON { // the error page names the process, and shows its health
+		http.Error(rs.w, text, status)
+		return
 	}
 	rs.writePage(status, page{template: "error", title: http.StatusText(status)}, errorResponse{Error: text})
 }

@@ -68,8 +68,7 @@ func get(h http.Handler, target string, header ...string) *httptest.ResponseReco
 
 // ask sends a request; header are keys and values in turn.
 func ask(h http.Handler, method, target, body string, header ...string) *httptest.ResponseRecorder {
-	r := httptest.NewRequest(method, target, strings.NewReader(body))
-	r.Host = "localhost"
+	r := testenv.Local(httptest.NewRequest(method, target, strings.NewReader(body)))
 	for i := 0; i < len(header); i += 2 {
 		r.Header.Set(header[i], header[i+1])
 	}

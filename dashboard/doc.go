@@ -19,9 +19,9 @@
 //
 // # Read access
 //
-// The handler does not authenticate readers. It shows the names of locks and owners to any caller that reaches it. It
-// also shows the last error of a failing election, with the usual credentials masked. Wrap the handler in the
-// application's own authentication, or listen on a port that only operators reach.
+// The pages show the names of locks and owners, and the last error of a failing election. A caller on this machine may
+// read them, and so may the user of kubectl port-forward. A caller on another machine or behind a proxy may read only if
+// Options.Authorize allows the action [Read].
 //
 // The Host header of a request must be an IP address, localhost, the host of a voting replica, or one of
 // Options.AllowedHosts. This prevents DNS rebinding, in which another site resolves its own name to this server's

@@ -11,6 +11,23 @@ import (
 	"time"
 )
 
+// authorizeRead decides whether a client on another machine may read.
+func (h *handler) authorizeRead(r *http.Request) error {
+	if h.opts.Authorize == nil {
+		return &httpError{http.StatusForbidden, "Only this machine may read the dashboard, and not through a proxy. " +
+			"Connect to localhost, as with kubectl port-forward. " +
+			"To admit other readers, the application must set Authorize in dashboard.Options, and allow dashboard.Read."}
+	}
+	a := Action{Kind: Read}
+	if h.opts.User != nil {
+		a.By = h.opts.User(r)
+	}
+	if err := h.opts.Authorize(r, a); err != nil {
+		return &httpError{http.StatusForbidden, "Not allowed to read from another machine: " + err.Error()}
+	}
+	return nil
+}
+
 // hostAllowed reports whether a request's Host header is acceptable. The check prevents DNS rebinding, in which another
 // site resolves its own name to this server's address. The browser then treats the dashboard as same-origin, and the
 // server sees a connection from the user's machine, but the Host header still carries the other site's name.

@@ -18,7 +18,7 @@ import (
 // reads nothing and changes nothing, even where Authorize goes by the client's address.
 func TestForeignHostsAreRefused(t *testing.T) {
 	withReplicas(t, 1, func(t *testing.T, nodes []*quorumlock.Node) {
-		server := serveInMemory(t, New(nodes[0], Options{Authorize: allowAll, AllowedHosts: []string{"locks.example.org"}}))
+		page := New(nodes[0], Options{Authorize: allowAll, AllowedHosts: []string{"locks.example.org"}})
 		status := func(h http.Handler, method, path, host string) int {
 			r := httptest.NewRequest(method, path, nil)
 			r.Host = host
@@ -41,13 +41,13 @@ func TestForeignHostsAreRefused(t *testing.T) {
 				if path == "/force-release" || path == "/hold" {
 					method = http.MethodPost
 				}
-				got := status(server.Config.Handler, method, path, c.host)
+				got := status(page, method, path, c.host)
 				if refused := got == http.StatusMisdirectedRequest; refused == c.allowed {
 					t.Errorf("%s %s at %q: status %d", method, path, c.host, got)
 				}
 			}
 		}
-		require.Equal(t, http.StatusOK, status(New(nodes[0], Options{AllowedHosts: []string{"*"}}), http.MethodGet, "/", "anything.example"))
+		require.Equal(t, http.StatusOK, status(New(nodes[0], Options{Authorize: allowAll, AllowedHosts: []string{"*"}}), http.MethodGet, "/", "anything.example"))
 	})
 }
 

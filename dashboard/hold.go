@@ -27,7 +27,6 @@ const (
 // serveHold lets a client outside this process hold a lock for as long as its request lasts. Package api documents the
 // protocol, and docs/design/clients.md explains why it is safe.
 func (h *handler) serveHold(resp *responder) {
-	resp.wantsJSON = true                      // write errors as JSON, not as HTML
 	resp.w.Header().Set("Connection", "close") // the request may end before its body does
 	control := http.NewResponseController(resp.w)
 	// net/http supports both calls, but middleware that wraps its ResponseWriter may not.

@@ -59,7 +59,7 @@ func simulate(t *testing.T, groups int, changes ...func(*quorumlock.Options)) (s
 }
 
 // serveInMemory is httptest.NewServer for a bubble, whose clock stands still while a goroutine reads from a socket.
-// Only the server's own Client reaches it.
+// Only the server's own Client reaches it, and counts as a caller on the same machine.
 func serveInMemory(t *testing.T, h http.Handler) *httptest.Server {
 	t.Helper()
 	return startInMemory(t, h, (*httptest.Server).Start)
@@ -70,7 +70,8 @@ func startInMemory(t *testing.T, h http.Handler, start func(*httptest.Server)) *
 	host := simnet.New(simnet.Config{}).NewHost("")
 	l, err := host.Listen(":80")
 	require.NoError(t, err)
-	server := &httptest.Server{Listener: l, Config: &http.Server{Handler: h}}
+	local := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.ServeHTTP(w, testenv.Local(r)) })
+	server := &httptest.Server{Listener: l, Config: &http.Server{Handler: local}}
 	start(server)
 	t.Cleanup(server.Close)
 	transport := server.Client().Transport.(*http.Transport)
