@@ -218,6 +218,9 @@ func upgradeError(r *http.Request, resp *http.Response) error {
 	if fields, err := url.ParseQuery(resp.Header.Get(noReplicaHeader)); err == nil && fields.Has("id") {
 		return &link.NoReplicaError{Cluster: fields.Get("cluster"), ClusterID: fields.Get("id")}
 	}
+	if resp.Header.Get(unknownCallerHeader) != "" {
+		return fmt.Errorf("%w: %w", quorumlock.ErrDenied, errUnknownCaller)
+	}
 	detail := fmt.Sprint(resp.StatusCode, " ", http.StatusText(resp.StatusCode))
 	if r.Header.Get("Authorization") == "" { // otherwise the body might echo the credentials
 		body, _ := io.ReadAll(io.LimitReader(resp.Body, 200))

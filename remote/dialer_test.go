@@ -203,7 +203,7 @@ func TestSharedTLSConfig(t *testing.T) {
 		conf := &tls.Config{RootCAs: roots, NextProtos: slices.Clone(protocols)}
 		proxy, err := NewProxy(replicas, conf)
 		require.NoError(t, err)
-		r := httptest.NewRequest(http.MethodPost, quorumlockv1connect.LockServiceDescribeProcedure, strings.NewReader(`{"name":"a"}`))
+		r := testenv.Local(httptest.NewRequest(http.MethodPost, quorumlockv1connect.LockServiceDescribeProcedure, strings.NewReader(`{"name":"a"}`)))
 		r.Header.Set("Content-Type", "application/json")
 		require.Equal(t, http.StatusOK, answerOf(proxy, r).Code)
 		client, err := Connect(patiently(t), Options{Replicas: replicas, TLS: conf})

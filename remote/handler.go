@@ -2,8 +2,8 @@ package remote
 
 import (
 	"context"
+	"errors"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 
@@ -11,13 +11,14 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 )
 
-// HandlerOptions control what clients may do. The zero value allows everything.
+// HandlerOptions control what clients may do. The zero value allows everything to clients on this machine, and to clients
+// whose certificate the server has verified. It refuses all others.
 type HandlerOptions struct {
 	// Authorize decides whether a client may perform an operation. If it returns an error, the client's call fails with
 	// an error that has the same text and matches quorumlock.ErrDenied. The client's sessions and holds are unaffected.
 	//
 	// ctx carries the values of the client's HTTP request, including any that your middleware added. Authorize may be
-	// called concurrently, and may call the node. Default: everything is allowed.
+	// called concurrently, and may call the node. If it is set, it alone decides, for clients on any machine.
 	Authorize func(ctx context.Context, a Access) error
 	// MaxClients limits the number of clients connected to this replica. Excess clients are sent to other replicas. The
 	// first to go are those of the tenant with the most clients. A tenant is the set of clients that share a
@@ -65,9 +66,10 @@ const (
 // To mount it on your own mux, give it a path: mux.Handle("/locks/", http.StripPrefix("/locks", handler)). Clients then
 // include that path in their URLs.
 //
-// Links (the connections of Go clients) close when the node closes, not when the server does. Anyone who can reach the
-// handler can do whatever Authorize allows, so put it behind TLS with client certificates, or on a network that only
-// the clients can reach.
+// A client on another machine or behind a proxy is refused, unless the server has verified its certificate or
+// HandlerOptions.Authorize is set. The gRPC health and reflection services answer anyone.
+//
+// Links (the connections of Go clients) close when the node closes, not when the server does.
 //
 // A request fails if its body stalls for the server's ReadTimeout, or for 15 seconds if there is none. Neither
 // ReadTimeout nor WriteTimeout interrupts a call that is waiting. Set ReadHeaderTimeout too: the handler cannot time
@@ -102,25 +104,6 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	r.Pattern = limited.Pattern // middleware labels its metrics and spans with it
 }
 
-// identifyCaller returns the sender of a request. If the client certificate is invalid, it responds with 403 and
-// returns nil.
-func (h *handler) identifyCaller(w http.ResponseWriter, r *http.Request) *link.Caller {
-	clusterName := link.Cluster(h.node)
-	certName, err := link.NameOf(clusterName, r.TLS) // the client's name in this cluster, from its certificate
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusForbidden)
-		return nil
-	}
-	host, _, _ := net.SplitHostPort(r.RemoteAddr)
-	c := &link.Caller{Name: certName, Host: host, MaxClients: h.options.MaxClients, Quotas: h.options.Quotas}
-	if authorize := h.options.Authorize; authorize != nil {
-		c.Authorize = func(ctx context.Context, verb, name string) error {
-			return authorize(ctx, Access{Client: c.Name, Verb: Verb(verb), Name: name})
-		}
-	}
-	return c
-}
-
 // noReplicaHeader marks a response that stands for a link.NoReplicaError. It has the error's fields, encoded as a URL query.
 const noReplicaHeader = "Quorumlock-No-Replica"
 
@@ -132,8 +115,12 @@ func (h *handler) serveLink(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "a link needs HTTP/1.1 and the header Upgrade: "+linkProtocol, http.StatusUpgradeRequired)
 		return
 	}
-	caller := h.identifyCaller(w, r)
-	if caller == nil {
+	caller, err := h.identifyCaller(r)
+	if err != nil {
+		if errors.Is(err, errUnknownCaller) {
+			w.Header().Set(unknownCallerHeader, "true")
+		}
+		http.Error(w, err.Error(), http.StatusForbidden)
 		return
 	}
 	if err := link.CheckServing(h.node); err != nil {

@@ -27,7 +27,7 @@ func TestClientOfInstances(t *testing.T) {
 		var urls []string
 		for _, n := range []*quorumlock.Node{other, other, other, voter} {
 			address := m.newAddress()
-			server := m.serve(t, address, NewHandler(n, HandlerOptions{}))
+			server := m.serve(t, address, NewHandler(n, HandlerOptions{Authorize: allowAll}))
 			defer server.Close()
 			urls = append(urls, "http://"+address)
 		}

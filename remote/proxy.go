@@ -14,6 +14,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/quorumlock/quorumlock/internal/origin"
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1"
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1/quorumlockv1connect"
 )
@@ -27,8 +28,10 @@ import (
 // and are sent only once. A Watch continues with a KIND_MISSED message, which marks the gap, and a new snapshot of the
 // locks. See [the design of clients].
 //
-// Replicas see the proxy's certificate, not the caller's. They receive the caller's headers, but credentials in a URL
-// replace the caller's Authorization header. NewProxy does not modify conf.
+// Replicas see the proxy's certificate, not the caller's. That certificate admits only the callers that NewHandler would
+// admit in the proxy's place: those on the proxy's machine, and those whose certificate the proxy's server has verified.
+// For other callers, the replicas need HandlerOptions.Authorize. Replicas receive the caller's headers, but credentials in
+// a URL replace the caller's Authorization header. NewProxy does not modify conf.
 //
 // Request bodies are bounded as in NewHandler.
 //
@@ -119,7 +122,12 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func rewriteRequest(r *httputil.ProxyRequest) {
-	r.SetXForwarded()
+	if !origin.IsLocal(r.In) { // a replica on this machine serves a local caller with or without the proxy
+		r.SetXForwarded()
+	}
+	if !isKnown(r.In) {
+		r.Out.Header.Set(unknownCallerHeader, "true")
+	}
 	for _, name := range []string{"Connection", "Upgrade", "Expect"} { // these apply only to the hop to the proxy
 		r.Out.Header.Del(name)
 	}

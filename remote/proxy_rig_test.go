@@ -139,7 +139,7 @@ func newProxyRig(t *testing.T, secure *httptest.Server, replicas ...string) *pro
 			synctest.Wait()
 		}
 		ip := fmt.Sprint("127.0.0.", id)
-		g.ports[id], g.servers[id] = serveInMemory(t, g.observe(id, NewHandler(g.Node(id), HandlerOptions{})), secure)
+		g.ports[id], g.servers[id] = serveInMemory(t, g.observe(id, NewHandler(g.Node(id), HandlerOptions{Authorize: allowAll})), secure)
 		all, ips, byAddress[ip+":7100"] = append(all, ip+":7100"), append(ips, ip), g.ports[id]
 	}
 	if replicas == nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1"
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1/quorumlockv1connect"
 )
@@ -22,7 +23,7 @@ type recordingTransport struct{ http.Handler }
 
 func (h recordingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
-	h.ServeHTTP(w, r)
+	h.ServeHTTP(w, testenv.Local(r))
 	return w.Result(), nil
 }
 

@@ -69,7 +69,7 @@ func (c *cluster) soon() context.Context {
 }
 
 func (c *cluster) open(id uint64) {
-	c.servers[id] = c.serve(c.t, c.web[id], NewHandler(c.nodes[id].Start().Node, HandlerOptions{}))
+	c.servers[id] = c.serve(c.t, c.web[id], NewHandler(c.nodes[id].Start().Node, HandlerOptions{Authorize: allowAll}))
 }
 
 func (c *cluster) close(id uint64) {

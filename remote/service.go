@@ -44,8 +44,9 @@ func (h *handler) registerRPCServices(mux *http.ServeMux) {
 // withCaller adds the identity of the caller to the request context.
 func (h *handler) withCaller(service http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		caller := h.identifyCaller(w, r)
-		if caller == nil {
+		caller, err := h.identifyCaller(r)
+		if err != nil {
+			_ = connect.NewErrorWriter().Write(w, r, newConnectError(connect.CodePermissionDenied, quorumlockv1.Failure_REASON_DENIED, err))
 			return
 		}
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // WriteTimeout must not interrupt a long wait

@@ -63,7 +63,8 @@ func (w *world) bootstrap(name, backup string) {
 
 // replicaOptions returns those that are the same on every platform.
 func (w *world) replicaOptions(c *cluster) quorumlock.Options {
-	return quorumlock.Options{Cluster: c.name, Groups: w.Groups, ElectionTimeout: w.Election, SessionTTL: w.TTL, Restore: c.backup}
+	return quorumlock.Options{Cluster: c.name, Groups: w.Groups, ElectionTimeout: w.Election, SessionTTL: w.TTL, Restore: c.backup,
+		AllowPlaintext: true}
 }
 
 // equip sets the options that replicas and clients have in common.
@@ -104,7 +105,7 @@ func (w *world) startReplica(p *process) {
 		w.surprise("%s: Open: %v", l.Name, err)
 		return
 	}
-	var served remote.HandlerOptions
+	served := remote.HandlerOptions{Authorize: func(context.Context, remote.Access) error { return nil }} // the callers are on other machines
 	if w.has(quotas) {
 		served.Quotas = []quorumlock.Quota{{PerSession: true, Holds: quotaHolds}}
 	}
