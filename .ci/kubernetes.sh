@@ -31,7 +31,7 @@ stage_kubernetes() {
 	exec {checkout}<.
 	flock "$checkout"
 	trap stop_jobs EXIT
-	start_test zones_then_tutorial
+	start_test zones_tutorial_and_drain
 	start_test on_nodes 1 app -test.run TestDeploymentInKubernetes
 	start_test one_node_then_placement
 	# With the flags of images.sh, so that client-go is compiled once.
@@ -50,7 +50,11 @@ on_nodes() { # NODES IMAGES FLAG...
 	env -C tests/manifesttest ./sandbox.sh "$images" "$1" "$scratch/manifesttest" -test.v -test.timeout 18m "${@:3}"
 }
 
-zones_then_tutorial() { on_nodes 6 app -test.run TestStatefulSetInZones && on_nodes 1 tutorial -test.run TestTutorialInKubernetes; }
+zones_tutorial_and_drain() {
+	on_nodes 6 app -test.run TestStatefulSetInZones &&
+		on_nodes 1 tutorial -test.run TestTutorialInKubernetes &&
+		on_nodes 3 app -test.run TestDrainInKubernetes
+}
 
 one_node_then_placement() { on_nodes 1 app -test.run TestStatefulSetOnOneNode && on_nodes 3 "" -test.run TestPlacementInKubernetes -test.parallel 3; }
 

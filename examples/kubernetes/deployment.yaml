@@ -54,8 +54,11 @@ metadata:
 spec:
   maxUnavailable: 1 # a drain takes one pod at a time
   unhealthyPodEvictionPolicy: AlwaysAllow # and any pod that still waits for a cluster
+  # Only the Deployment's pods may match. With one pod of a Job, even a completed one, the budget refuses every eviction.
   selector:
-    matchLabels: {app: app}
+    matchLabels: {app: app, quorumlock: peer}
+    matchExpressions:
+      - {key: pod-template-hash, operator: Exists} # a Job that takes locks has both labels above
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -71,6 +74,8 @@ spec:
   template:
     metadata:
       labels: {app: app, quorumlock: peer}
+      annotations: # an emptyDir otherwise keeps the autoscaler from removing the node; no later pod needs this one's files
+        cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: tmp
     spec:
       terminationGracePeriodSeconds: 35 # preStop takes 5, and app.Serve may take about 25
       automountServiceAccountToken: false # discovery needs only DNS

@@ -41,7 +41,7 @@ spec:
   minAvailable: 4 # one more than the quorum of QUORUMLOCK_PEERS, however the StatefulSet is scaled
   selector:
     matchLabels: {app: app}
-    matchExpressions: # further pods do not vote
+    matchExpressions: # further pods do not vote, and neither do those of a Job
       - {key: apps.kubernetes.io/pod-index, operator: In, values: ["0", "1", "2", "3", "4"]}
 ---
 # Without a secret, whoever reaches the replicas' port can pose as one.
@@ -93,17 +93,20 @@ spec:
     spec:
       terminationGracePeriodSeconds: 35 # preStop takes 5, and app.Serve may take about 25
       automountServiceAccountToken: false
-      topologySpreadConstraints: # preferences, so that one node is enough
+      # These rules are preferences, so that one node is enough. Only a StatefulSet's pods have an index, so a Job's do not count.
+      topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: app}
+            matchExpressions: [{key: apps.kubernetes.io/pod-index, operator: Exists}]
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: app}
+            matchExpressions: [{key: apps.kubernetes.io/pod-index, operator: Exists}]
       affinity: # for nodes without a zone label, where the scheduler ignores both of the constraints above
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -112,6 +115,7 @@ spec:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
                   matchLabels: {app: app}
+                  matchExpressions: [{key: apps.kubernetes.io/pod-index, operator: Exists}]
       securityContext: # with the container's, this meets the Pod Security Standard "restricted"
         runAsNonRoot: true
         runAsUser: 10001

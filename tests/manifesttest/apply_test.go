@@ -221,6 +221,7 @@ func (d *deployment) stallOnRename() map[string]core.Pod {
 
 // rename stalls at no cost, and evicts the pods that wait. It then follows the manual to take the new name.
 func (d *deployment) rename() {
+	d.completeJob("migrate", peerLabels) // the manual's commands must not wait for its pod
 	old := d.stallOnRename()
 	// Kubernetes evicts an unready pod anyway while the budget is met.
 	d.kubectl("patch", "poddisruptionbudget/app", "--patch", `{"spec": {"maxUnavailable": null, "minAvailable": 5}}`)

@@ -279,10 +279,16 @@ func (c *cluster) commands(page, heading string) (blocks []string) {
 // shell runs a script in a directory.
 func (c *cluster) shell(dir, script string) {
 	c.Helper()
+	require.NoError(c, c.tryShell(dir, script))
+}
+
+func (c *cluster) tryShell(dir, script string) error {
 	cmd := exec.CommandContext(c.Context(), "bash", "-euo", "pipefail", "-c", `kubectl() { command kubectl --namespace "$0" "$@"; }; `+script, c.namespace)
 	cmd.Dir = dir
-	out, err := cmd.CombinedOutput()
-	require.NoError(c, err, "%s\n%s", script, out)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w: %s", script, err, out)
+	}
+	return nil
 }
 
 // members returns the replicas as the pod's dashboard shows them, or none if it does not answer.

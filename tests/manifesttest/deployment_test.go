@@ -166,6 +166,14 @@ func (d *deployment) requireNoCrash(p core.Pod) {
 	}
 }
 
+// requireNoLoss checks that the first cluster still runs, and that no process has lost a lock.
+func (d *deployment) requireNoLoss() {
+	d.Helper()
+	for _, message := range []string{"session lost", "lock lost", "leadership lost", "session lease expired", "a new cluster replaces"} {
+		require.Zero(d, d.logged(`"msg":"`+message), message)
+	}
+}
+
 // agreeOnVoters reports whether each pod's dashboard shows the same voters: one, three or five, as the pods allow.
 func agreeOnVoters(pods map[string]core.Pod) bool {
 	exists := make(map[string]bool)

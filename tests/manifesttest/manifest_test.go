@@ -40,6 +40,11 @@ func read(t *testing.T) (m manifest) {
 	return m
 }
 
+func readDeployment(t *testing.T) (budget policy.PodDisruptionBudget, deployment apps.Deployment) {
+	decode(t, exampleDir+"/deployment.yaml", new(core.Service), new(core.Service), new(networking.NetworkPolicy), &budget, &deployment)
+	return budget, deployment
+}
+
 // decode reads the documents of a file, in their order.
 func decode(t *testing.T, file string, into ...any) {
 	raw, err := os.ReadFile(file)
@@ -65,10 +70,9 @@ func TestDeploymentHoldsTogether(t *testing.T) {
 	var (
 		peers, web core.Service
 		wall       networking.NetworkPolicy
-		budget     policy.PodDisruptionBudget
 		deployment apps.Deployment
 	)
-	decode(t, exampleDir+"/deployment.yaml", &peers, &web, &wall, &budget, &deployment)
+	decode(t, exampleDir+"/deployment.yaml", &peers, &web, &wall, new(policy.PodDisruptionBudget), &deployment)
 	labels, pod := deployment.Spec.Selector.MatchLabels, deployment.Spec.Template.Spec
 	app, port := pod.Containers[0], peers.Spec.Ports[0]
 	require.Subset(t, deployment.Spec.Template.Labels, labels)
@@ -79,7 +83,6 @@ func TestDeploymentHoldsTogether(t *testing.T) {
 	require.Equal(t, labels, web.Spec.Selector)
 	require.Contains(t, strings.Fields(environment(app)["DASHBOARD_HOSTS"]), web.Name)
 	requireVoteGatesOnlyTheStart(t, app)
-	require.Equal(t, labels, budget.Spec.Selector.MatchLabels)
 	require.Equal(t, core.ClusterIPNone, peers.Spec.ClusterIP)
 	require.True(t, peers.Spec.PublishNotReadyAddresses)
 	require.Equal(t, "true", environment(app)["QUORUMLOCK_STAYS_LISTED"])

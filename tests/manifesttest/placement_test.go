@@ -12,8 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 	apps "k8s.io/api/apps/v1"
 	core "k8s.io/api/core/v1"
-	networking "k8s.io/api/networking/v1"
-	policy "k8s.io/api/policy/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
@@ -28,15 +26,16 @@ const (
 
 // The scheduler must count only the pods of the new version, since the others are about to leave.
 func TestDeploymentSpreadsEachVersion(t *testing.T) {
-	var deployment apps.Deployment
-	decode(t, exampleDir+"/deployment.yaml", new(core.Service), new(core.Service), new(networking.NetworkPolicy), new(policy.PodDisruptionBudget), &deployment)
+	_, deployment := readDeployment(t)
 	requireSpread(t, deployment.Spec.Template.Spec, deployment.Spec.Selector, []string{apps.DefaultDeploymentUniqueLabelKey})
 }
 
 // A StatefulSet deletes each pod before it creates the successor. So the pods of both versions must count.
 func TestStatefulSetSpreadsAllVersions(t *testing.T) {
 	set := read(t).set
-	requireSpread(t, set.Spec.Template.Spec, set.Spec.Selector, nil)
+	own := set.Spec.Selector.DeepCopy() // without the pods of a Job
+	own.MatchExpressions = []meta.LabelSelectorRequirement{{Key: apps.PodIndexLabel, Operator: meta.LabelSelectorOpExists}}
+	requireSpread(t, set.Spec.Template.Spec, own, nil)
 }
 
 // requireSpread checks that a pod avoids the zones and nodes of the selected pods that share its values of some labels.

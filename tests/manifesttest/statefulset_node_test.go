@@ -47,6 +47,7 @@ func (s statefulSet) correctFirstStart() {
 	require.NoError(s, err)
 	s.kubectl("create", "secret", "generic", "app-operator", "--from-literal=token=secret")
 	s.createPeersSecret()
+	s.completeJob("migrate", appLabels) // its pod must affect neither the budget nor the manual's commands
 	require.NoError(s, s.try(strings.Replace(string(manifest), "cpu: 100m", "cpu: 1000", 1), "apply", "--validate=strict", "-f", "-"))
 	s.await("no pod can be scheduled", func() bool { pods, _ := s.pods(); return unschedulable(pods) == 5 })
 	s.await("the workers are ready", func() bool { _, ready := s.podsOf("worker"); return ready == 2 })
@@ -63,6 +64,7 @@ func (s statefulSet) correctFirstStart() {
 	})
 	s.shell(".", s.recipe("The first start")[0])
 	s.settle()
+	s.shell(".", `test -n "$(kubectl get pods --selector job-name=migrate --output name)"`)
 	s.requireAuthentication("secret")
 	for _, p := range workers {
 		s.await("the worker has connected", func() bool { return status(p, "worker", "/ready") == http.StatusOK })

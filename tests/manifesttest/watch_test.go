@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 
+	batch "k8s.io/api/batch/v1"
 	core "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/watch"
@@ -67,12 +68,12 @@ func (w *podWatch) follow(ctx context.Context) error {
 	}
 }
 
-// list returns the pods of a namespace whose label "app" has a value.
+// list returns the pods of a namespace whose label "app" has a value, except those of Jobs.
 func (w *podWatch) list(namespace, app string) (pods []core.Pod) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, p := range w.pods {
-		if p.Namespace == namespace && p.Labels["app"] == app {
+		if p.Namespace == namespace && p.Labels["app"] == app && p.Labels[batch.JobNameLabel] == "" {
 			pods = append(pods, p)
 		}
 	}
