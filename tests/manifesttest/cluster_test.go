@@ -263,16 +263,22 @@ func status(p core.Pod, host, path string) int {
 }
 
 // commands returns the shell blocks of a section of a page.
-func (c *cluster) commands(page, heading string) (blocks []string) {
+func (c *cluster) commands(page, heading string) []string {
 	c.Helper()
+	return codeBlocks(c.T, page, heading, "sh")
+}
+
+// codeBlocks returns the blocks of a language in a section of a page.
+func codeBlocks(t *testing.T, page, heading, language string) (blocks []string) {
+	t.Helper()
 	text, err := os.ReadFile(filepath.Join(repository, page))
-	require.NoError(c, err)
+	require.NoError(t, err)
 	_, section, _ := strings.Cut(string(text), "# "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n##")
-	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1) {
+	for _, block := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(section, -1) {
 		blocks = append(blocks, block[1])
 	}
-	require.NotEmpty(c, blocks, "%s has no commands under %q", page, heading)
+	require.NotEmpty(t, blocks, "%s has no %s block under %q", page, language, heading)
 	return blocks
 }
 
