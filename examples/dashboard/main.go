@@ -70,7 +70,8 @@ func run(ctx context.Context, address string, replicas, down, groups int, ready 
 		// An application asks its own rights here: who is signed in, and may they?
 		Authorize: func(r *http.Request, a dashboard.Action) error {
 			host, _, err := net.SplitHostPort(r.RemoteAddr)
-			if err != nil || !net.ParseIP(host).IsLoopback() {
+			isStranger := err != nil || !net.ParseIP(host).IsLoopback()
+			if isStranger || a.Kind == dashboard.Read { // the dashboard does not ask about readers on this machine
 				return errors.New("only from this machine")
 			}
 			return nil
