@@ -46,25 +46,25 @@ func run(ctx context.Context, getenv func(string) string) error {
 	go server.Serve(web)
 	defer server.Close()
 
-	// The lock service has a port of its own, since whoever reaches it can take any lock.
+	operator := bearerToken(strings.TrimSpace(getenv("OPERATOR_TOKEN")))
 	var clients net.Listener
 	if address := getenv("CLIENTS"); address != "" && !isClient(getenv) {
-		if clients, err = net.Listen("tcp", address); err != nil {
+		if clients, err = operator.listen(address); err != nil {
 			return err
 		}
 		defer clients.Close()
 	}
 
-	node, err := join(ctx, getenv)
+	node, err := join(ctx, operator, getenv)
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 		return drain(ctx, server) // the pod was stopped before it had connected
 	} else if err != nil {
 		return err
 	}
 	// No deferred Close: it would wait for a hung disk. Serve ends with Shutdown, which has a deadline.
-	routes.attach(node, getenv)
+	routes.attach(node, operator, getenv)
 	if clients != nil {
-		locks := &http.Server{Handler: remote.NewHandler(node, remote.HandlerOptions{}), Protocols: remote.Protocols(), ReadHeaderTimeout: 5 * time.Second}
+		locks := &http.Server{Handler: operator.lockService(node), Protocols: remote.Protocols(), ReadHeaderTimeout: 5 * time.Second}
 		go locks.Serve(clients)
 		defer locks.Close() // after the node has shut down, and its clients have moved to other replicas
 	}
@@ -84,9 +84,13 @@ func isClient(getenv func(string) string) bool {
 }
 
 // join opens this pod's node, or connects it to the replicas.
-func join(ctx context.Context, getenv func(string) string) (*quorumlock.Node, error) {
+func join(ctx context.Context, operator bearerToken, getenv func(string) string) (*quorumlock.Node, error) {
 	if isClient(getenv) {
-		return remote.Connect(ctx, remote.Options{Replicas: strings.Split(getenv("REPLICAS"), ","), Owner: getenv("POD_NAME"), Logger: slog.Default()})
+		opts := remote.Options{Replicas: strings.Split(getenv("REPLICAS"), ","), Owner: getenv("POD_NAME"), Logger: slog.Default()}
+		if operator != "" {
+			opts.Token = func(context.Context) (string, error) { return string(operator), nil }
+		}
+		return remote.Connect(ctx, opts)
 	}
 	opts, err := app.FromEnv(getenv)
 	if err != nil {

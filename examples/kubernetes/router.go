@@ -1,10 +1,7 @@
 package main
 
 import (
-	"crypto/subtle"
-	"errors"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -35,11 +32,10 @@ func newRouter() *router {
 func (r *router) ServeHTTP(w http.ResponseWriter, req *http.Request) { r.mux.Load().ServeHTTP(w, req) }
 
 // attach adds the routes that need the node.
-func (r *router) attach(node *quorumlock.Node, getenv func(string) string) {
+func (r *router) attach(node *quorumlock.Node, operator bearerToken, getenv func(string) string) {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(metrics.New(node))
-	page := pageOptions(strings.TrimSpace(getenv("OPERATOR_TOKEN")))
-	page.AllowedHosts = strings.Fields(getenv("DASHBOARD_HOSTS"))
+	page := dashboard.Options{Authorize: operator.authorize, ChangeMembers: true, AllowedHosts: strings.Fields(getenv("DASHBOARD_HOSTS"))}
 
 	mux := lockFreeRoutes()
 	mux.Handle("GET /live", app.Live(node))
@@ -54,23 +50,4 @@ func lockFreeRoutes() *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "this page needs no lock") })
 	return mux
-}
-
-// pageOptions allows the dashboard's actions to requests with the token, and to none if it is empty. An application asks
-// its own access control instead.
-func pageOptions(token string) dashboard.Options {
-	if token == "" {
-		return dashboard.Options{}
-	}
-	return dashboard.Options{
-		ChangeMembers: true,
-		Authorize: func(r *http.Request, a dashboard.Action) error {
-			if subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+token)) != 1 {
-				return errors.New("the operator's token is missing or wrong")
-			}
-			slog.Info("operator", "action", string(a.Kind), "replica", a.Replica, "dead", a.Dead, "address", a.Address,
-				"name", a.Name, "by", a.By, "reason", a.Reason)
-			return nil
-		},
-	}
 }

@@ -41,13 +41,13 @@ func start(ordinal int, web, port, dir string) *pod {
 		"QUORUMLOCK_PEERS":   fmt.Sprintf("127.0.1.0:%[1]s,127.0.1.1:%[1]s,127.0.1.2:%[1]s", port),
 		"QUORUMLOCK_ADDRESS": fmt.Sprintf("127.0.1.%d:%s", ordinal, port), "QUORUMLOCK_DIR": dir,
 		"HTTP": web, "CLIENTS": fmt.Sprintf("127.0.2.%d:%s", ordinal, port),
-		"POD_INDEX": fmt.Sprint(ordinal), "REPLICAS": replicas(port), "DASHBOARD_HOSTS": "app app.default",
+		"POD_INDEX": fmt.Sprint(ordinal), "REPLICAS": replicas(port), "OPERATOR_TOKEN": "secret",
 	})
 }
 
 // startWorker starts a pod of the Deployment.
 func startWorker(web, port string) *pod {
-	return startPod(map[string]string{"POD_NAME": "worker-x7k2p", "HTTP": web, "REPLICAS": replicas(port)})
+	return startPod(map[string]string{"POD_NAME": "worker-x7k2p", "HTTP": web, "REPLICAS": replicas(port), "OPERATOR_TOKEN": "secret"})
 }
 
 // answers waits until a path is answered with a status, which must be before the pod ends.
@@ -153,13 +153,14 @@ func TestClientServesBeforeItConnects(t *testing.T) {
 }
 
 func TestDashboardAnswersUnderTheServicesName(t *testing.T) {
-	p := startPod(map[string]string{"QUORUMLOCK_DEV": "1", "HTTP": free(t, "127.0.0.1"), "DASHBOARD_HOSTS": "app app.default"})
+	p := startPod(map[string]string{"QUORUMLOCK_DEV": "1", "HTTP": free(t, "127.0.0.1"), "DASHBOARD_HOSTS": "app app.default", "OPERATOR_TOKEN": "secret"})
 	defer p.end(t)
 	p.answers(t, "/ready", http.StatusOK)
 	for host, want := range map[string]int{"app": http.StatusOK, "app.default:80": http.StatusOK, "other": http.StatusMisdirectedRequest} {
 		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+p.web+"/quorumlock/", nil)
 		require.NoError(t, err)
 		request.Host = host
+		request.Header.Set("Authorization", "Bearer secret")
 		response, err := http.DefaultClient.Do(request)
 		require.NoError(t, err)
 		require.NoError(t, response.Body.Close())

@@ -1,7 +1,7 @@
 # One service with any number of identical containers, on one machine:
 #
 #   cd examples/service
-#   [ -e .env ] || echo "QUORUMLOCK_SECRET=$(openssl rand -base64 32)" >.env
+#   [ -e .env ] || for name in QUORUMLOCK_SECRET OPERATOR_TOKEN; do echo "$name=$(openssl rand -base64 32)"; done >.env
 #   export COMPOSE_FILE=compose.scaled.yaml
 #   docker compose up --build --detach
 #   curl --retry 20 --retry-all-errors -X POST "http://$(docker compose port app 8080)/invoices/4711/pay"
@@ -28,6 +28,7 @@ services:
     environment:
       QUORUMLOCK_DISCOVER: app:7000
       QUORUMLOCK_SECRET: ${QUORUMLOCK_SECRET:?put a secret from openssl rand -base64 32 into examples/service/.env}
+      OPERATOR_TOKEN: ${OPERATOR_TOKEN:-} # for the dashboard and its actions
       HTTP: ":8080"
       LEDGER: /ledger/ledger.db
     volumes:

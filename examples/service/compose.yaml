@@ -1,7 +1,7 @@
 # Five replicas of the service on one machine, each in a container of its own:
 #
 #   cd examples/service
-#   [ -e .env ] || echo "QUORUMLOCK_SECRET=$(openssl rand -base64 32)" >.env
+#   [ -e .env ] || for name in QUORUMLOCK_SECRET OPERATOR_TOKEN; do echo "$name=$(openssl rand -base64 32)"; done >.env
 #   docker compose up --build
 #
 # The first start needs all five. Then any two containers may be killed, and one that restarts with an empty volume heals.
@@ -20,7 +20,7 @@ x-environment: &environment
   QUORUMLOCK_DIR: /data/quorumlock
   QUORUMLOCK_SECRET: ${QUORUMLOCK_SECRET:?put a secret from openssl rand -base64 32 into examples/service/.env}
   QUORUMLOCK_ALLOW_PLAINTEXT: # from .env, and only while you turn the secret on: see docs/SECURITY.md
-  OPERATOR_TOKEN: ${OPERATOR_TOKEN:-} # from your shell: it allows backups and membership changes
+  OPERATOR_TOKEN: ${OPERATOR_TOKEN:-} # for the dashboard and its actions
   HTTP: ":8080"
   LEDGER: /ledger/ledger.db
 

@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,7 +17,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/dashboard"
 	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -228,20 +226,6 @@ func TestOneGrowsToFive(t *testing.T) {
 	for _, p := range all {
 		if voters := p.voters(); voters[first.env["QUORUMLOCK_ADDRESS"]] != 1 || voters[p.env["QUORUMLOCK_ADDRESS"]] == 0 {
 			t.Errorf("%s is ready, and the voters are %v", p.env["QUORUMLOCK_ADDRESS"], voters)
-		}
-	}
-}
-
-func TestOperatorToken(t *testing.T) {
-	for _, token := range []string{"", "secret"} {
-		for _, header := range []string{"", "Bearer ", "Bearer other", "secret", "Bearer secret"} {
-			r := httptest.NewRequest(http.MethodPost, "/backup", nil)
-			r.Header.Set("Authorization", header)
-			err := operator(token)(r, dashboard.Action{Kind: dashboard.Backup})
-			allowed := token != "" && header == "Bearer secret"
-			if allowed != (err == nil) || err != nil && !strings.Contains(err.Error(), "OPERATOR_TOKEN") {
-				t.Errorf("token %q, header %q: %v", token, header, err)
-			}
 		}
 	}
 }

@@ -5,8 +5,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/subtle"
-	"errors"
 	"fmt"
 	"log"
 	"log/slog"
@@ -50,10 +48,10 @@ func run(ctx context.Context, getenv func(string) string) error {
 	}
 	defer s.ledger.db.Close()
 
-	// The lock service has a port of its own, since whoever reaches it can take any lock.
+	operator := bearerToken(strings.TrimSpace(getenv("OPERATOR_TOKEN")))
 	var clients net.Listener
 	if address := getenv("CLIENTS"); address != "" {
-		if clients, err = net.Listen("tcp", address); err != nil {
+		if clients, err = operator.listen(address); err != nil {
 			return err
 		}
 		defer clients.Close()
@@ -62,7 +60,7 @@ func run(ctx context.Context, getenv func(string) string) error {
 		return err
 	}
 	if clients != nil {
-		locks := &http.Server{Handler: remote.NewHandler(s.node, remote.HandlerOptions{}), Protocols: remote.Protocols(), ReadHeaderTimeout: 5 * time.Second}
+		locks := &http.Server{Handler: operator.lockService(s.node), Protocols: remote.Protocols(), ReadHeaderTimeout: 5 * time.Second}
 		go locks.Serve(clients)
 		defer locks.Close() // after the node has shut down, and its clients have moved to other replicas
 	}
@@ -70,7 +68,7 @@ func run(ctx context.Context, getenv func(string) string) error {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(metrics.New(s.node))
 	page := dashboard.New(s.node, dashboard.Options{
-		Authorize:     operator(strings.TrimSpace(getenv("OPERATOR_TOKEN"))),
+		Authorize:     operator.authorize,
 		ChangeMembers: true,
 		AllowedHosts:  strings.Fields(getenv("DASHBOARD_HOSTS")),
 	})
@@ -87,21 +85,6 @@ func run(ctx context.Context, getenv func(string) string) error {
 	return app.Serve(ctx, s.node, server, s.remind, func(ctx context.Context) error {
 		return election.Run(ctx, s.node, "exporter", s.export)
 	})
-}
-
-// operator allows backups, membership changes and the dashboard's other actions to requests with the token, and to none if
-// it is empty. An application asks its own access control instead.
-func operator(token string) func(*http.Request, dashboard.Action) error {
-	return func(r *http.Request, a dashboard.Action) error {
-		if token == "" {
-			return errors.New("the service was started without OPERATOR_TOKEN")
-		}
-		if subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+token)) != 1 {
-			return errors.New(`the token is missing or wrong: set QUORUMLOCK_HEADER="Authorization: Bearer $OPERATOR_TOKEN"`)
-		}
-		slog.Info("operator", "action", string(a.Kind), "replica", a.Replica, "name", a.Name, "by", a.By, "reason", a.Reason)
-		return nil
-	}
 }
 
 type service struct {

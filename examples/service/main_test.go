@@ -130,13 +130,16 @@ func TestDeployments(t *testing.T) {
 		for _, m := range regexp.MustCompile(`(?m)^ +([A-Z_]+) += "(.*?)"`).FindAllStringSubmatch(string(must(os.ReadFile("nomad.hcl"))), -1) {
 			env[m[1]] = strings.ReplaceAll(m[2], "${NOMAD_ALLOC_INDEX}", fmt.Sprint(i))
 		}
+		for _, m := range regexp.MustCompile(`(?m)^ +([A-Z_]+)=\{\{ \.\w+\.Value `).FindAllStringSubmatch(string(must(os.ReadFile("nomad.hcl"))), -1) {
+			env[m[1]] = strings.Repeat("s", 32) // from the template
+		}
 		environments["nomad.hcl"] = append(environments["nomad.hcl"], env)
 	}
 	for file, all := range environments {
 		addresses := make(map[string]bool)
 		for _, env := range all {
 			o, err := app.FromEnv(func(name string) string { return env[name] })
-			if err != nil || len(o.Peers) != 5 || o.Dir == "" || o.Listen != ":7000" {
+			if err != nil || len(o.Peers) != 5 || o.Dir == "" || o.Listen != ":7000" || len(o.Secrets) != 1 || env["OPERATOR_TOKEN"] == "" {
 				t.Errorf("%s: %+v %v", file, o, err)
 			}
 			addresses[o.Address] = true
@@ -169,6 +172,7 @@ func TestScaledComposeService(t *testing.T) {
 		o, err := app.FromEnv(func(variable string) string { return env[variable] })
 		require.NoError(t, err)
 		require.Len(t, o.Secrets, 1)
+		require.NotEmpty(t, env["OPERATOR_TOKEN"], "nobody could read the dashboard")
 		require.Equal(t, name+":7000", s.Environment["QUORUMLOCK_DISCOVER"])
 		require.Empty(t, o.Dir, "each grant would wait for an fsync")
 		shared := path.Dir(s.Environment["LEDGER"])

@@ -1,12 +1,14 @@
 # Five replicas of the service on five Nomad clients, which find each other by Consul's DNS. Change the image and the volumes.
 # The containers must be able to resolve *.service.consul: if they cannot, add a dns block to the network. Set the secrets first:
 #
-#   nomad var put nomad/jobs/app ledger=postgres://... operator_token=...
+#   nomad var put nomad/jobs/app ledger=postgres://... secret="$(openssl rand -base64 32)" operator_token=...
 #
-# Replicas keep their secrets, even after `nomad alloc restart`. To change one, put both again and run a new revision:
+# Replicas keep their secrets, even after `nomad alloc restart`. To change one, put all three again and run a new revision:
 #
-#   nomad var put -force nomad/jobs/app ledger=postgres://... operator_token=...
+#   nomad var put -force nomad/jobs/app ledger=postgres://... secret=... operator_token=...
 #   nomad job run -var secrets_revision=2 nomad.hcl
+#
+# To turn on or change "secret" in a running cluster, follow "Change it without an outage" in docs/SECURITY.md.
 variable "secrets_revision" {
   default = "1"
 }
@@ -32,7 +34,7 @@ job "app" {
         to = 8080
       }
       port "clients" {
-        static = 7100 # the lock service: whoever reaches it can take any lock
+        static = 7100 # the lock service, whose clients need the token
       }
     }
 
@@ -109,6 +111,7 @@ job "app" {
           {{ with nomadVar "nomad/jobs/app" }}
           {{ if not (.ledger.Value | regexMatch "^postgres(ql)?://") }}{{ sprig_fail "nomad/jobs/app needs ledger=postgres://..." }}{{ end }}
           LEDGER={{ .ledger.Value | toJSON }}
+          QUORUMLOCK_SECRET={{ .secret.Value | toJSON }}
           OPERATOR_TOKEN={{ .operator_token.Value | toJSON }}
           {{ end }}
         END

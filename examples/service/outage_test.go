@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -26,7 +27,8 @@ func TestFailingSingletonEndsNoProcess(t *testing.T) {
 	startAll(all) // a process that ends fails the test
 
 	ctx := testenv.Shortly(t, patience)
-	client := must(remote.Connect(ctx, remote.Options{Replicas: []string{all[0].env["CLIENTS"]}}))
+	token := func(context.Context) (string, error) { return all[0].env["OPERATOR_TOKEN"], nil }
+	client := must(remote.Connect(ctx, remote.Options{Replicas: []string{all[0].env["CLIENTS"]}, Token: token}))
 	defer client.Close()
 	terms := 0
 	for leader, err := range election.Observe(ctx, client, "exporter") {
