@@ -23,12 +23,11 @@ type cluster struct {
 type replica struct {
 	options quorumlock.Options
 	address string // of its server
-	token   string // that its clients must send
 	node    *quorumlock.Node
 	server  *http.Server
 }
 
-func open(dir, token string) (*cluster, error) {
+func open(dir string) (*cluster, error) {
 	c := new(cluster)
 	var err error
 	if c.addresses, err = ports.Members(2*replicas + 1); err != nil {
@@ -40,7 +39,7 @@ func open(dir, token string) (*cluster, error) {
 		c.urls = append(c.urls, "http://"+c.addresses[id+replicas])
 	}
 	for id := uint64(1); id <= replicas; id++ {
-		r := &replica{address: c.addresses[id+replicas], token: token, options: quorumlock.Options{
+		r := &replica{address: c.addresses[id+replicas], options: quorumlock.Options{
 			Address: c.addresses[id], Peers: peers, Dir: filepath.Join(dir, fmt.Sprint("replica-", id))}}
 		if err := r.open(); err != nil {
 			return c, err
@@ -65,7 +64,7 @@ func (r *replica) open() (err error) {
 	if err != nil {
 		return errors.Join(err, r.node.Close())
 	}
-	r.server = &http.Server{Handler: lockService(r.node, r.token), Protocols: remote.Protocols()}
+	r.server = &http.Server{Handler: remote.NewHandler(r.node, remote.HandlerOptions{}), Protocols: remote.Protocols()}
 	go r.server.Serve(listener)
 	return nil
 }

@@ -9,7 +9,6 @@ package main
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"io"
 	"os"
@@ -60,11 +59,7 @@ func run(ctx context.Context, out io.Writer) error {
 
 // direct runs the replicas and starts all else.
 func direct(ctx context.Context, dir string, out io.Writer) error {
-	token := rand.Text()
-	if err := os.Setenv(tokenEnv, token); err != nil { // the workers inherit it
-		return err
-	}
-	c, err := open(dir, token)
+	c, err := open(dir)
 	defer c.close()
 	if err != nil {
 		return err

@@ -40,8 +40,7 @@ func door(ctx context.Context, address string, replicas []string) error {
 
 // work adds to the ledger until ctx ends, as a client of the replicas. It prints the number of each entry that it wrote.
 func work(ctx context.Context, out io.Writer, name, ledger string, replicas []string) error {
-	bearer := func(context.Context) (string, error) { return os.Getenv(tokenEnv), nil }
-	client, err := remote.Connect(ctx, remote.Options{Replicas: replicas, Token: bearer, Owner: name})
+	client, err := remote.Connect(ctx, remote.Options{Replicas: replicas, Owner: name})
 	if err != nil {
 		return err
 	}

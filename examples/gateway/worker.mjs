@@ -1,14 +1,14 @@
-// Adds to a ledger until its standard input ends: GATEWAY_TOKEN=... node worker.mjs LEDGER URL...
+// Adds to a ledger until its standard input ends: node worker.mjs LEDGER URL...
 
 import { appendFile, readFile } from "node:fs/promises";
-import { argv, env, stderr, stdin, stdout } from "node:process";
+import { argv, stderr, stdin, stdout } from "node:process";
 import { Client, HeldError, LostError, UnavailableError } from "quorumlock";
 
 const [ledger, ...replicas] = argv.slice(2);
 stdin.resume();
 
 let number = 1;
-const client = new Client(replicas, { name: "worker.mjs", bearerToken: env.GATEWAY_TOKEN });
+const client = new Client(replicas, { name: "worker.mjs" });
 while (!stdin.readableEnded) {
   try {
     await client.lock("ledger", { timeout: 5000 }, async ({ token, check }) => {

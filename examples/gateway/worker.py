@@ -1,4 +1,4 @@
-"""Adds to a ledger until its standard input ends: GATEWAY_TOKEN=... python3 worker.py LEDGER URL..."""
+"""Adds to a ledger until its standard input ends: python3 worker.py LEDGER URL..."""
 
 import os
 import sys
@@ -11,9 +11,8 @@ ledger, *replicas = sys.argv[1:]
 stdin = threading.Thread(target=os.read, args=(0, 1), daemon=True)
 stdin.start()
 
-bearer_token = os.environ["GATEWAY_TOKEN"]
 number = 1
-with suppress(KeyboardInterrupt), quorumlock.Client(replicas, name="worker.py", bearer_token=bearer_token) as client:
+with suppress(KeyboardInterrupt), quorumlock.Client(replicas, name="worker.py") as client:
     while stdin.is_alive():
         try:
             with client.lock("ledger", timeout=5) as hold, open(ledger, "r+") as file:
