@@ -9,11 +9,10 @@
 //	node, err := quorumlock.Open(quorumlock.Dev())
 //
 // In production, every instance calls Open with a DNS name that resolves to all the instances. They need no persistent
-// volumes. Give each deployment its own cluster name from the start, because changing the name takes an outage:
+// volumes. They do need a secret, such as the output of "openssl rand -base64 32". Give each deployment its own:
 //
 //	node, err := quorumlock.Open(quorumlock.Options{
 //		Discover: quorumlock.DNS("app-peers:7000"),
-//		Cluster:  "billing-prod",
 //		Secrets:  []string{os.Getenv("QUORUMLOCK_SECRET")}, // the same in all instances
 //	})
 //	if err != nil {
@@ -37,6 +36,7 @@
 //		Peers:   []string{"app-1:7000", "app-2:7000", "app-3:7000", "app-4:7000", "app-5:7000"},
 //		Address: "app-3:7000",
 //		Dir:     "/var/lib/app/quorumlock",
+//		Secrets: []string{os.Getenv("QUORUMLOCK_SECRET")},
 //	})
 //
 // A new cluster grants no locks for its first 10 s, or for Options.SessionTTL if that is longer. That gives the holders

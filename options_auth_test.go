@@ -59,6 +59,7 @@ func TestCommandsOfTheSecurityPage(t *testing.T) {
 
 	instance := Options{Discover: func(context.Context) ([]string, error) { return nil, nil }, Secrets: []string{run(blocks[0][1])}, TLS: files}
 	run(blocks[1][1])
+	run("openssl verify -x509_strict -CAfile ca.crt ca.crt tls.crt") // as Python 3.13 verifies
 	completed, err := instance.complete()
 	require.NoError(t, err)
 	require.Len(t, completed.auth.Secrets, 1)

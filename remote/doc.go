@@ -13,6 +13,8 @@
 //
 //	server := &http.Server{Addr: ":7100", Handler: remote.NewHandler(node, remote.HandlerOptions{}), Protocols: remote.Protocols()}
 //
+// Clients on other machines need a certificate that the server verifies, or HandlerOptions.Authorize.
+//
 // A client has a link (a long-lived connection) to one replica at a time. If the link breaks, the client reconnects to
 // another replica and keeps its holds, its pending acquires and their queue positions. See [the design of clients].
 //

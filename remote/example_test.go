@@ -2,6 +2,7 @@ package remote_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"net/http"
@@ -11,7 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/remote"
 )
 
-// A replica serves clients on a server of the application's own.
+// A replica serves clients on a server of the application's own. With these options, only clients on this machine are served.
 func ExampleNewHandler() {
 	var node *quorumlock.Node // from quorumlock.Open
 	server := &http.Server{Addr: ":7100", Handler: remote.NewHandler(node, remote.HandlerOptions{}), Protocols: remote.Protocols()}
@@ -23,6 +24,9 @@ func ExampleHandlerOptions() {
 	var node *quorumlock.Node // from quorumlock.Open
 	handler := remote.NewHandler(node, remote.HandlerOptions{
 		Authorize: func(ctx context.Context, a remote.Access) error {
+			if a.Client == "" {
+				return errors.New("a client needs a certificate with its name")
+			}
 			if a.Verb == remote.VerbConnect || strings.HasPrefix(a.Name, a.Client+"/") {
 				return nil
 			}
