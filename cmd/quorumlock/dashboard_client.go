@@ -127,6 +127,12 @@ func (dc *dashboardClient) send(ctx context.Context, method string, base *url.UR
 	hint := ""
 	if errBody.Error == "" || resp.StatusCode == http.StatusNotFound { // a dashboard finds all that the tool asks for
 		hint = statusHint(base, resp.StatusCode, text)
+	}
+	isRefusal := resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden
+	if isRefusal && len(dc.headers) == 0 && base.User == nil {
+		hint = ". The tool has sent no token: to send one, set " + headerVar + "='Authorization: Bearer TOKEN'"
+	}
+	if hint != "" {
 		reason = strings.TrimSuffix(reason, ".")
 	}
 	err = fmt.Errorf("%s: %s%s", target.Redacted(), truncate(reason), hint)

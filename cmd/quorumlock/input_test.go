@@ -86,7 +86,7 @@ func TestCertificatesAsWindowsSavesThem(t *testing.T) {
 		require.NoError(t, err)
 		pair, err := tls.X509KeyPair(cert, key)
 		require.NoError(t, err)
-		server := newUnstartedServer(t, dashboard.New(testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1), dashboard.Options{}))
+		server := newUnstartedServer(t, dashboard.New(testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1), dashboard.Options{Authorize: allowAll}))
 		server.TLS = &tls.Config{Certificates: []tls.Certificate{pair}, ClientCAs: x509.NewCertPool(), ClientAuth: tls.RequireAndVerifyClientCert}
 		server.TLS.ClientCAs.AppendCertsFromPEM(ca.PEM)
 		server.StartTLS()

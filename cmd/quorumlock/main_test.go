@@ -125,10 +125,12 @@ func serve(t *testing.T, n *quorumlock.Node) *site {
 
 func (s *site) show(n *quorumlock.Node) {
 	page := dashboard.New(n, dashboard.Options{
-		MaxHolds: 8, ChangeMembers: true, Authorize: func(*http.Request, dashboard.Action) error { return nil },
+		MaxHolds: 8, ChangeMembers: true, Authorize: allowAll,
 	})
 	s.page.Store(&page)
 }
+
+func allowAll(*http.Request, dashboard.Action) error { return nil }
 
 // lasting has no session end with its lease: only its owner or the test ends it.
 func lasting(o *quorumlock.Options) { o.SessionTTL = testcluster.SessionTTL }

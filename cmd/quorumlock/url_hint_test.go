@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"io"
 	"log"
 	"net/http"
@@ -9,6 +10,10 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/dashboard"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/locktest"
 )
 
 func TestWrongURLGetsASuggestion(t *testing.T) {
@@ -45,4 +50,28 @@ func TestWrongURLGetsASuggestion(t *testing.T) {
 	}
 	_, _, errs := tried(t, "locks", "-url", "ann:secret@"+notFound)
 	require.NotContains(t, errs, "secret")
+}
+
+func TestRefusedReaderLearnsHowToSendAToken(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		node := testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1)
+		closed := newServer(t, dashboard.New(node, dashboard.Options{}))
+		guarded := newServer(t, dashboard.New(node, dashboard.Options{Authorize: func(r *http.Request, _ dashboard.Action) error {
+			if r.Header.Get("Authorization") != "Bearer right" {
+				return errors.New("wrong token")
+			}
+			return nil
+		}}))
+		for _, command := range []string{"status", "locks", "watch"} {
+			code, out, errs := tried(t, command, "-url", closed.URL, "-header", "Via: 1.1 ingress")
+			require.NotZero(t, code, command)
+			require.Contains(t, out+errs, "must set Authorize", command)
+
+			code, out, errs = tried(t, command, "-url", guarded.URL)
+			require.NotZero(t, code, command)
+			require.Contains(t, out+errs, "wrong token. The tool has sent no token: to send one, set QUORUMLOCK_HEADER", command)
+		}
+		code, _, errs := tried(t, "locks", "-url", guarded.URL, "-header", "Authorization: Bearer right")
+		require.Zero(t, code, errs)
+	})
 }
