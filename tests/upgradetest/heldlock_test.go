@@ -16,17 +16,18 @@ import (
 // instances. As in deployment.yaml, the instances have no Dir. Their logs are then buffered, if the machine allows that.
 func TestLockOutlastsUpdateAndRollback(t *testing.T) {
 	t.Parallel()
-	for name, auth := range map[string]protocol.Auth{
-		"without a secret": {},
-		"with a secret":    {Secrets: []string{strings.Repeat("a", 32)}},
+	secrets := []string{strings.Repeat("a", 32)}
+	for name, auth := range map[string]struct{ old, updated protocol.Auth }{
+		"without a secret": {updated: protocol.Auth{AllowPlaintext: true}}, // the upgrade step of a cluster that is not on loopback
+		"with a secret":    {old: protocol.Auth{Secrets: secrets}, updated: protocol.Auth{Secrets: secrets}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := newInstances(t, protocol.Replica{Groups: 1, IsTemporary: true, Auth: auth})
+			c := newInstances(t, protocol.Replica{Groups: 1, IsTemporary: true, Auth: auth.old})
 			c.start(t, d59d7776)
 			id := c.awaitVoters(t)
-			c[0].requireAuthentication(auth)
-			updates := []update{{current, auth}, {d59d7776, auth}}
+			c[0].requireAuthentication(auth.old)
+			updates := []update{{current, auth.updated}, {d59d7776, auth.old}}
 
 			// The client has no DNS to follow, so it gets the addresses of the successors in advance.
 			var successors cluster
@@ -37,11 +38,12 @@ func TestLockOutlastsUpdateAndRollback(t *testing.T) {
 			hold := client.acquire("held throughout")
 
 			c.updateUnderLoad(t, updates, func(t *testing.T, i int, u update) {
+				successors[0].Auth = u.auth
 				c.replaceWith(t, i, successors[0], u.version)
 				successors = successors[1:]
 				client.must("Validate", hold)
 				c[i].requireSees(hold)
-				c[i].requireAuthentication(auth)
+				c[i].requireAuthentication(auth.old)
 				c[i].awaitProbe()
 			})
 			require.Equal(t, id, c.awaitVoters(t), "a new cluster was founded")

@@ -70,6 +70,7 @@ func TestSlowReplicaHeals(t *testing.T) {
 						}
 					}
 					time.Sleep(7 * time.Millisecond) // replicas whose ticks coincide split their votes
+					probe.AllowSimulatedNetwork(&o)
 					n, err := quorumlock.Open(o)
 					require.NoError(t, err)
 					t.Cleanup(func() { require.NoError(t, n.Close()) })
