@@ -17,7 +17,7 @@ const address = "replica:7000"
 
 // alone returns the options of a replica that bootstraps a cluster of one from an empty directory, inside a bubble.
 func alone(t *testing.T) (*quorumlock.Options, *lab.Network, *lab.Disk) {
-	o := &quorumlock.Options{Address: address, Peers: []string{address}, Dir: t.TempDir()}
+	o := &quorumlock.Options{Address: address, Peers: []string{address}, Dir: t.TempDir(), AllowPlaintext: true}
 	network, disk, boot := lab.NewNetwork(1), lab.NewDisk(), time.Now().Add(-time.Hour)
 	probe.Install(o, &lab.Hardware{Listen: network.Listen, Dial: network.Dial, Disk: disk,
 		Clock: func() time.Duration { return time.Since(boot) }})
