@@ -24,8 +24,8 @@ func (g *proxyRig) renew(fault func()) (failed int) {
 	var workers sync.WaitGroup
 	var mu sync.Mutex
 	for i := range 10 {
-		session, until := g.open("worker", true, 0), time.Now()
-		until = until.Add(fromMillis(g.take(session, fmt.Sprint("job/", i), true).LeaseMs))
+		session, until := g.open("worker", 0), time.Now()
+		until = until.Add(fromMillis(g.take(session, fmt.Sprint("job/", i), 1).LeaseMs))
 		workers.Go(func() {
 			time.Sleep(time.Duration(i) * 250 * time.Millisecond)
 			for range 5 {
@@ -102,17 +102,17 @@ func TestProxyKeepsLeasesWithTwoIllReplicas(t *testing.T) {
 func TestProxyKeepsAFastLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newProxyRig(t, nil)
-		session := g.open("worker", true, 0)
-		g.take(session, "fast/a", true) // may wait for the slot to get an owner
+		session := g.open("worker", 0)
+		g.take(session, "fast/a", 1) // may wait for the slot to get an owner
 		until := time.Now()
-		first := g.take(session, "fast/a", true)
+		first := g.take(session, "fast/a", 1)
 		until = until.Add(fromMillis(first.LeaseMs))
 		time.Sleep(fromMillis(first.LeaseMs) / 2)
 		var once sync.Once
 		g.before(func(replica uint64, _ *http.Request) {
 			once.Do(func() { g.ports[replica].freeze(); g.ports[replica%5+1].freeze() })
 		})
-		require.Equal(t, first.Token, g.take(session, "fast/a", true).Token)
+		require.Equal(t, first.Token, g.take(session, "fast/a", 1).Token)
 		require.True(t, time.Now().Before(until))
 	})
 }
@@ -160,12 +160,12 @@ func TestProxyMovesAWait(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				g := newProxyRig(t, nil)
-				holder := g.open("holder", false, time.Hour)
-				token := g.take(holder, "a", false).Token
+				holder := g.open("holder", time.Hour)
+				token := g.take(holder, "a", 1).Token
 				g.reached("Acquire")
 				answers := make(chan string, 2)
 				for _, who := range []string{"first", "second"} {
-					r := &quorumlockv1.AcquireRequest{SessionId: g.open(who, false, 0), Name: "a", WaitMs: 120_000}
+					r := &quorumlockv1.AcquireRequest{SessionId: g.open(who, time.Hour), Name: "a", Number: 1, WaitMs: 120_000}
 					go func() {
 						a, err := g.client(connect.WithGRPC()).Acquire(t.Context(), r)
 						answers <- fmt.Sprint(who, " ", a.GetGranted(), " ", err)
@@ -180,7 +180,7 @@ func TestProxyMovesAWait(t *testing.T) {
 				require.NotEmpty(t, moved)
 				fault(g, moved[len(moved)-1])
 				time.Sleep(10 * time.Second)
-				_, err := g.client().Release(g.within(2*time.Second), &quorumlockv1.ReleaseRequest{SessionId: holder, Name: "a", Token: token})
+				_, err := g.client().Release(g.within(2*time.Second), &quorumlockv1.ReleaseRequest{SessionId: holder, Name: "a", Number: 1, Token: token})
 				require.NoError(t, err)
 				require.Equal(t, "first true <nil>", <-answers)
 				require.Empty(t, answers)
@@ -194,7 +194,7 @@ func TestProxyMovesAWatch(t *testing.T) {
 		t.Run(protocol, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				g := newProxyRig(t, nil)
-				g.take(g.open("holder", true, time.Hour), "a", true)
+				g.take(g.open("holder", time.Hour), "a", 1)
 				events, err := g.client(options...).Watch(g.within(time.Minute), &quorumlockv1.WatchRequest{})
 				require.NoError(t, err)
 				defer events.Close()
@@ -208,7 +208,7 @@ func TestProxyMovesAWatch(t *testing.T) {
 				}
 				expect(quorumlockv1.WatchResponse_KIND_SNAPSHOT, quorumlockv1.WatchResponse_KIND_SYNCED)
 				time.Sleep(10 * time.Second)
-				g.take(g.open("holder", true, time.Hour), "b", true)
+				g.take(g.open("holder", time.Hour), "b", 1)
 				expect(quorumlockv1.WatchResponse_KIND_GRANTED)
 				for _, fault := range []func(uint64){
 					func(replica uint64) { g.ports[replica].freeze() },
@@ -235,7 +235,7 @@ func TestProxyMovesAWatch(t *testing.T) {
 func TestProxySendsReleaseAndClaimTickOnce(t *testing.T) {
 	calls := map[string]func(g *proxyRig, ctx context.Context, session string, n int64) error{
 		"Release": func(g *proxyRig, ctx context.Context, session string, n int64) error {
-			_, err := g.client().Release(ctx, &quorumlockv1.ReleaseRequest{SessionId: session, Name: fmt.Sprint(n)})
+			_, err := g.client().Release(ctx, &quorumlockv1.ReleaseRequest{SessionId: session, Name: fmt.Sprint(n), Number: uint64(n + 1)})
 			return err
 		},
 		"ClaimTick": func(g *proxyRig, ctx context.Context, _ string, n int64) error {
@@ -248,9 +248,9 @@ func TestProxySendsReleaseAndClaimTickOnce(t *testing.T) {
 		t.Run(method, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				g := newProxyRig(t, nil)
-				session := g.open("worker", false, time.Hour)
+				session := g.open("worker", time.Hour)
 				for n := range 22 {
-					g.take(session, fmt.Sprint(n), false)
+					g.take(session, fmt.Sprint(n), uint64(n+1))
 				}
 				g.ports[1].freeze()
 				g.ports[2].freeze()
@@ -280,8 +280,8 @@ func TestProxyHedgesOnlyKeepAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newProxyRig(t, nil)
 		g.before(func(uint64, *http.Request) { time.Sleep(3 * time.Second) })
-		session := g.open("worker", false, time.Hour)
-		g.take(session, "a", false)
+		session := g.open("worker", time.Hour)
+		g.take(session, "a", 1)
 		_, err := g.client().KeepAlive(t.Context(), &quorumlockv1.KeepAliveRequest{SessionId: session})
 		require.NoError(t, err)
 		require.Len(t, g.reached("OpenSession"), 1)
@@ -348,7 +348,7 @@ func TestProxyPassesARefusalOver(t *testing.T) {
 func TestProxyWaitsLeaveRoomForRenewals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newProxyRig(t, nil, "127.0.0.1:7100")
-		session := g.open("worker", true, 0)
+		session := g.open("worker", 0)
 		var mu sync.Mutex
 		waits := map[any]int{} // by connection
 		g.before(func(_ uint64, r *http.Request) {

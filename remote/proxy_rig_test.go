@@ -249,18 +249,15 @@ func (g *proxyRig) within(d time.Duration) context.Context {
 	return ctx
 }
 
-func (g *proxyRig) open(name string, numbered bool, ttl time.Duration) string {
-	s, err := g.client().OpenSession(g.within(5*time.Second), &quorumlockv1.OpenSessionRequest{Client: name, Numbered: numbered, TtlMs: toMillis(ttl)})
+func (g *proxyRig) open(name string, ttl time.Duration) string {
+	s, err := g.client().OpenSession(g.within(5*time.Second), &quorumlockv1.OpenSessionRequest{Client: name, Numbered: true, TtlMs: toMillis(ttl)})
 	require.NoError(g.t, err)
 	return s.SessionId
 }
 
-// take acquires a free lock. In a numbered session its number is 1.
-func (g *proxyRig) take(session, name string, numbered bool) *quorumlockv1.AcquireResponse {
-	r := &quorumlockv1.AcquireRequest{SessionId: session, Name: name}
-	if numbered {
-		r.Number = 1
-	}
+// take acquires a free lock.
+func (g *proxyRig) take(session, name string, number uint64) *quorumlockv1.AcquireResponse {
+	r := &quorumlockv1.AcquireRequest{SessionId: session, Name: name, Number: number}
 	a, err := g.client().Acquire(g.within(15*time.Second), r)
 	require.NoError(g.t, err)
 	require.True(g.t, a.Granted)

@@ -49,7 +49,7 @@ func requireNoQuorum(t *testing.T, err error) {
 func TestCutOffReplicaFailsCallsAtOnce(t *testing.T) {
 	inSimulatedService(t, func(t *testing.T, x *simtest.Sim, at func(uint64) quorumlockv1connect.LockServiceClient) {
 		ctx, ill := simtest.Soon(t), at(5)
-		s, err := ill.OpenSession(ctx, &quorumlockv1.OpenSessionRequest{})
+		s, err := ill.OpenSession(ctx, &quorumlockv1.OpenSessionRequest{Numbered: true})
 		require.NoError(t, err)
 		x.Cut(5)
 		cut := time.Now()
@@ -60,7 +60,7 @@ func TestCutOffReplicaFailsCallsAtOnce(t *testing.T) {
 		require.Less(t, time.Since(cut), 2*quorumlock.DefaultElectionTimeout)
 
 		known, failed := time.Now(), func(_ any, err error) { t.Helper(); requireNoQuorum(t, err) }
-		failed(ill.OpenSession(ctx, &quorumlockv1.OpenSessionRequest{}))
+		failed(ill.OpenSession(ctx, &quorumlockv1.OpenSessionRequest{Numbered: true}))
 		failed(ill.KeepAlive(ctx, &quorumlockv1.KeepAliveRequest{SessionId: s.SessionId}))
 		failed(ill.Acquire(ctx, &quorumlockv1.AcquireRequest{SessionId: s.SessionId, Name: "fast/job"}))
 		failed(ill.Release(ctx, &quorumlockv1.ReleaseRequest{SessionId: s.SessionId, Name: "job"}))
@@ -112,25 +112,23 @@ func TestClaimTickOutlastsAShortOutage(t *testing.T) {
 }
 
 func TestWaitKeepsItsPlaceWhenTheQuorumIsLost(t *testing.T) {
-	for number := range uint64(2) {
-		inSimulatedService(t, func(t *testing.T, x *simtest.Sim, at func(uint64) quorumlockv1connect.LockServiceClient) {
-			ctx := simtest.Soon(t)
-			held, err := x.Node(1).Acquire(ctx, "job")
-			require.NoError(t, err)
-			s, err := at(5).OpenSession(ctx, &quorumlockv1.OpenSessionRequest{Numbered: number > 0})
-			require.NoError(t, err)
-			time.AfterFunc(10*time.Millisecond, func() { _, _ = x.Node(2).Acquire(ctx, "job") }) // waits behind the session
-			time.AfterFunc(20*time.Millisecond, func() { x.Cut(5) })
-			ask, begun := &quorumlockv1.AcquireRequest{SessionId: s.SessionId, Name: "job", Number: number, WaitMs: 30_000}, time.Now()
-			_, err = at(5).Acquire(ctx, ask)
-			requireNoQuorum(t, err)
-			require.Less(t, time.Since(begun), 2*quorumlock.DefaultElectionTimeout)
+	inSimulatedService(t, func(t *testing.T, x *simtest.Sim, at func(uint64) quorumlockv1connect.LockServiceClient) {
+		ctx := simtest.Soon(t)
+		held, err := x.Node(1).Acquire(ctx, "job")
+		require.NoError(t, err)
+		s, err := at(5).OpenSession(ctx, &quorumlockv1.OpenSessionRequest{Numbered: true})
+		require.NoError(t, err)
+		time.AfterFunc(10*time.Millisecond, func() { _, _ = x.Node(2).Acquire(ctx, "job") }) // waits behind the session
+		time.AfterFunc(20*time.Millisecond, func() { x.Cut(5) })
+		ask, begun := &quorumlockv1.AcquireRequest{SessionId: s.SessionId, Name: "job", Number: 1, WaitMs: 30_000}, time.Now()
+		_, err = at(5).Acquire(ctx, ask)
+		requireNoQuorum(t, err)
+		require.Less(t, time.Since(begun), 2*quorumlock.DefaultElectionTimeout)
 
-			time.AfterFunc(100*time.Millisecond, x.Heal) // what the first call has left to be done arrives
-			time.AfterFunc(2*time.Second, func() { _ = held.Release(ctx) })
-			grant, err := at(3).Acquire(ctx, ask)
-			require.NoError(t, err)
-			require.True(t, grant.Granted)
-		})
-	}
+		time.AfterFunc(100*time.Millisecond, x.Heal) // what the first call has left to be done arrives
+		time.AfterFunc(2*time.Second, func() { _ = held.Release(ctx) })
+		grant, err := at(3).Acquire(ctx, ask)
+		require.NoError(t, err)
+		require.True(t, grant.Granted)
+	})
 }

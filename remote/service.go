@@ -111,14 +111,14 @@ func (s *service) authorize(ctx context.Context, verb Verb, name string) (link.N
 	return link.HostNumbered(s.node, caller), nil
 }
 
-// OpenSession opens a session. In a numbered session, the caller numbers each claim (lock request), so that a repeated
-// call can be told from a new one.
+// OpenSession opens a session. The caller must number each claim (lock request), so that a repeated call can be told from
+// a new one.
 func (s *service) OpenSession(ctx context.Context, r *quorumlockv1.OpenSessionRequest) (*quorumlockv1.OpenSessionResponse, error) {
 	sessions, err := s.authorize(ctx, VerbConnect, "")
 	if err != nil {
 		return nil, err
 	}
-	open := sessions.Open
+	open := sessions.Open // refuses, and shows the request to send
 	if r.Numbered {
 		open = sessions.OpenNumbered
 	}
@@ -126,7 +126,7 @@ func (s *service) OpenSession(ctx context.Context, r *quorumlockv1.OpenSessionRe
 	return &quorumlockv1.OpenSessionResponse{SessionId: id, LeaseMs: toMillis(lease), Numbered: r.Numbered}, toConnectError(err)
 }
 
-// KeepAlive renews a session. For a numbered session, it also reports the holds that were released by force.
+// KeepAlive renews a session, and reports the holds that were released by force.
 func (s *service) KeepAlive(ctx context.Context, r *quorumlockv1.KeepAliveRequest) (*quorumlockv1.KeepAliveResponse, error) {
 	sessions, err := s.authorize(ctx, noCheck, "")
 	if err != nil {
@@ -176,8 +176,9 @@ func (s *service) Acquire(ctx context.Context, r *quorumlockv1.AcquireRequest) (
 	return &quorumlockv1.AcquireResponse{Granted: err == nil, Token: uint64(result.Token), LeaseMs: toMillis(result.Lease), Slots: toUint32s(result.Slots)}, toConnectError(err)
 }
 
-// checkMode returns an error if the request's mode is unknown, or conflicts with its limit or permits. For
-// compatibility, a request without a claim number may omit the mode of a counted lock (a semaphore).
+// checkMode returns an error if the request's mode is unknown, or conflicts with its limit or permits. A
+// request without a claim number may omit the mode of a counted lock (a semaphore), since earlier releases granted such
+// requests, and the caller renews a fast lock by repeating its request.
 func checkMode(r *quorumlockv1.AcquireRequest) error {
 	counted := r.Mode == quorumlockv1.Mode_MODE_COUNTED
 	switch {

@@ -144,7 +144,7 @@ func TestOnlyAStalledBodyTimesOut(t *testing.T) {
 						assert.Regexp(t, want, <-answered, "%d bytes at a time to the %s", size, e.name)
 					})
 				}
-				wait := fmt.Sprintf(`{"session_id":%q,"name":"held","wait_ms":%d}`, g.open("", false, time.Minute), toMillis(rounds*pause))
+				wait := fmt.Sprintf(`{"session_id":%q,"name":"held","number":1,"wait_ms":%d}`, g.open("", time.Hour), toMillis(rounds*pause))
 				body, answered := e.open(t, http2, quorumlockv1connect.LockServiceAcquireProcedure, "application/json", wait)
 				_ = body.Close()
 				callers.Go(func() { assert.Regexp(t, `^200 .*"granted":\s?false`, <-answered, "a wait at the %s", e.name) })
@@ -193,7 +193,7 @@ func TestLargeRequestsStarveNoSmallOne(t *testing.T) {
 			}
 
 			name, value := strings.Repeat(`\u0001`, quorumlock.MaxNameLen), strings.Repeat(`\u0001`, quorumlock.MaxValueLen)
-			claim := fmt.Sprintf(`{"session_id":%q,"name":"%s","value":"%s"}`, g.open("", false, time.Minute), name, value)
+			claim := fmt.Sprintf(`{"session_id":%q,"name":"%s","number":1,"value":"%s"}`, g.open("", time.Minute), name, value)
 			for _, method := range []string{"Acquire", "KeepAlive", "Release"} {
 				a := e.post(quorumlockv1connectPath+"/"+method, strings.NewReader(gzipped(t, claim)), "Content-Encoding", "gzip")
 				require.Equal(t, http.StatusOK, a.Code, "%s at the %s", method, e.name)

@@ -93,11 +93,13 @@ func firstMessage(t *testing.T, a *http.Response) string {
 }
 
 func (c rawCaller) testModes(t *testing.T) {
-	session := c.post(t, 200, "OpenSession", `{"ttl_ms":300000}`)["session_id"]
+	session := c.post(t, 200, "OpenSession", `{"ttl_ms":300000,"numbered":true}`)["session_id"]
+	number := 0
 	for mode, want := range map[string]quorumlock.Mode{
 		`"shared"`: quorumlock.ModeShared, `"Exclusive","tier":"STRICT"`: quorumlock.ModeExclusive, `"counted","limit":2`: quorumlock.ModeCounted,
 	} {
-		claim := fmt.Sprintf(`"session_id":%q,"name":"modes"`, session)
+		number++
+		claim := fmt.Sprintf(`"session_id":%q,"name":"modes","number":%d`, session, number)
 		c.post(t, 200, "Acquire", `{`+claim+`,"mode":`+mode+`}`)
 		require.Equal(t, "invalid_argument", c.post(t, 400, "Release", `{`+claim+`,"fencing_token":"1"}`)["code"])
 		info, err := c.node.Describe(t.Context(), "modes")
@@ -200,7 +202,7 @@ func (c rawCaller) testContentTypes(t *testing.T) {
 	_, err := c.node.Acquire(t.Context(), "types")
 	require.NoError(t, err)
 	for _, parameters := range []string{"", "; charset=utf-8", ";CHARSET=\"UTF-8\"", " ; charset=ISO-8859-1", "; v=1; charset=utf8", "; v=1", ";"} {
-		a := c.do(t, "POST", "OpenSession", "{}", "Content-Type", "Application/JSON"+parameters)
+		a := c.do(t, "POST", "OpenSession", `{"numbered":true}`, "Content-Type", "Application/JSON"+parameters)
 		require.Contains(t, objectOf(t, 200, a), "session_id", parameters)
 		require.Empty(t, a.Header.Get("X-Accel-Buffering"))
 		require.Equal(t, strings.Contains(strings.ToLower(parameters), "charset"), strings.HasSuffix(a.Header.Get("Content-Type"), "charset=utf-8"))

@@ -1,7 +1,11 @@
 package remote
 
 import (
+	"encoding/json"
+	"net/http"
 	"net/http/httptest"
+	"regexp"
+	"strings"
 	"testing"
 
 	"connectrpc.com/connect"
@@ -42,12 +46,38 @@ func TestOnlyCountedLocksHavePermits(t *testing.T) {
 	_, err := client.Acquire(t.Context(), counted)
 	require.ErrorContains(t, err, "limit")
 	counted.Limit = 3
-	unnumbered, err := client.OpenSession(t.Context(), &quorumlockv1.OpenSessionRequest{TtlMs: 300_000})
+	g, err := client.Acquire(t.Context(), counted)
 	require.NoError(t, err)
-	for slot, r := range []*quorumlockv1.AcquireRequest{counted, {SessionId: unnumbered.SessionId, Name: "job", Limit: 3}} {
-		g, err := client.Acquire(t.Context(), r)
+	require.Equal(t, []uint32{0}, g.Slots)
+}
+
+// A request that lacks numbers is refused with one that works as printed.
+func TestRefusalShowsTheRequestToSend(t *testing.T) {
+	t.Parallel()
+	handler := NewHandler(testcluster.Single(t, quorumlock.Options{}), HandlerOptions{})
+	server := httptest.NewServer(handler)
+	t.Cleanup(server.Close)
+	post := func(status int, method, body string) (answer map[string]any) {
+		response, err := server.Client().Post(server.URL+"/quorumlock.v1.LockService/"+method, "application/json", strings.NewReader(body))
 		require.NoError(t, err)
-		require.Equal(t, []uint32{uint32(slot)}, g.Slots)
+		defer response.Body.Close()
+		require.NoError(t, json.NewDecoder(response.Body).Decode(&answer))
+		require.Equal(t, status, response.StatusCode, answer)
+		return answer
+	}
+	shown := func(method, body string) string {
+		refusal := post(http.StatusBadRequest, method, body)
+		require.Equal(t, "invalid_argument", refusal["code"])
+		return regexp.MustCompile(`\{.*\}`).FindString(refusal["message"].(string))
+	}
+	require.JSONEq(t, `{"numbered":true}`, shown("OpenSession", `{}`))
+	open := shown("OpenSession", `{"client":"a \"b\"\u0007","ttl_ms":300000,"numbered":false}`)
+	require.JSONEq(t, `{"client":"a \"b\"\u0007","ttl_ms":300000,"numbered":true}`, open)
+	session := post(http.StatusOK, "OpenSession", open)["session_id"].(string)
+	for _, method := range []string{"Acquire", "Release"} {
+		request := shown(method, `{"session_id":"`+session+`","name":"invoice/4711"}`)
+		require.JSONEq(t, `{"session_id":"...","name":"invoice/4711","number":1}`, request, "it must not show the secret")
+		post(http.StatusOK, method, strings.Replace(request, "...", session, 1))
 	}
 }
 

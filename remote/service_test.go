@@ -22,7 +22,10 @@ import (
 	"connectrpc.com/connect"
 	"connectrpc.com/grpcreflect"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protodesc"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/descriptorpb"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
@@ -163,8 +166,13 @@ func TestNode(t *testing.T) {
 	install.Dir = dir
 	out, err := install.CombinedOutput()
 	require.NoError(t, err, string(out))
-	contract, err := filepath.Abs("proto/v1.binpb")
+	file := quorumlockv1.File_quorumlock_v1_lock_proto
+	descriptors, err := proto.Marshal(&descriptorpb.FileDescriptorSet{File: []*descriptorpb.FileDescriptorProto{
+		protodesc.ToFileDescriptorProto(file.Imports().Get(0)), protodesc.ToFileDescriptorProto(file),
+	}})
 	require.NoError(t, err)
+	contract := filepath.Join(dir, "lock.binpb")
+	require.NoError(t, os.WriteFile(contract, descriptors, 0o600))
 	c := newCluster(t)
 	run(t, nil, "node", append([]string{filepath.Join(dir, "client.mjs"), contract, "http://" + c.door()}, c.urls()...)...)
 }
@@ -189,12 +197,12 @@ func TestProxyRepeatsAWait(t *testing.T) {
 		transport.DialContext = c.dial
 		client := quorumlockv1connect.NewLockServiceClient(&http.Client{Transport: transport}, "http://"+c.door(), connect.WithGRPC())
 		open := func(name string) string {
-			s, err := client.OpenSession(c.soon(), &quorumlockv1.OpenSessionRequest{Client: name, TtlMs: 300_000})
+			s, err := client.OpenSession(c.soon(), &quorumlockv1.OpenSessionRequest{Client: name, TtlMs: 300_000, Numbered: true})
 			require.NoError(t, err)
 			return s.SessionId
 		}
 		acquire := func(session string, wait time.Duration) (*quorumlockv1.AcquireResponse, error) {
-			return client.Acquire(t.Context(), &quorumlockv1.AcquireRequest{SessionId: session, Name: "a", WaitMs: uint32(wait.Milliseconds())})
+			return client.Acquire(t.Context(), &quorumlockv1.AcquireRequest{SessionId: session, Name: "a", Number: 1, WaitMs: uint32(wait.Milliseconds())})
 		}
 		holder, waiter := open("holder"), open("waiter")
 		h, err := acquire(holder, 0)
@@ -219,7 +227,7 @@ func TestProxyRepeatsAWait(t *testing.T) {
 			require.NoError(t, c.nodes[id].Ready(c.soon()))
 		}
 		testenv.Eventually(t, "it waits again", waits)
-		_, err = client.Release(c.soon(), &quorumlockv1.ReleaseRequest{SessionId: holder, Name: "a", Token: h.Token})
+		_, err = client.Release(c.soon(), &quorumlockv1.ReleaseRequest{SessionId: holder, Name: "a", Number: 1, Token: h.Token})
 		require.NoError(t, err)
 		next := <-got
 		require.NotNil(t, next)
@@ -242,10 +250,10 @@ func TestServiceAsksWhoMay(t *testing.T) {
 	server.StartTLS()
 	t.Cleanup(server.Close)
 	client := quorumlockv1connect.NewLockServiceClient(server.Client(), server.URL)
-	opened, err := client.OpenSession(t.Context(), &quorumlockv1.OpenSessionRequest{})
+	opened, err := client.OpenSession(t.Context(), &quorumlockv1.OpenSessionRequest{Numbered: true})
 	require.NoError(t, err)
 	session := opened.SessionId
-	_, err = client.OpenSession(t.Context(), &quorumlockv1.OpenSessionRequest{})
+	_, err = client.OpenSession(t.Context(), &quorumlockv1.OpenSessionRequest{Numbered: true})
 	require.Equal(t, connect.CodeResourceExhausted, connect.CodeOf(err), "this caller has as many as it leaves to others")
 	denied := func(err error, why string) {
 		require.Equal(t, connect.CodePermissionDenied, connect.CodeOf(err))
@@ -263,7 +271,7 @@ func TestServiceAsksWhoMay(t *testing.T) {
 	require.NoError(t, err)
 	require.False(t, events.Receive())
 	denied(events.Err(), "no list")
-	_, err = client.Acquire(t.Context(), &quorumlockv1.AcquireRequest{SessionId: session, Name: "open"})
+	_, err = client.Acquire(t.Context(), &quorumlockv1.AcquireRequest{SessionId: session, Name: "open", Number: 1})
 	require.NoError(t, err)
 	for tier, name := range map[string]string{"fast": "open", "strict": "fast/open", "slow": "open"} {
 		_, err = client.Acquire(t.Context(), &quorumlockv1.AcquireRequest{SessionId: session, Name: name, Tier: tier})

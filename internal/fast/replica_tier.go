@@ -124,8 +124,7 @@ func (rt *ReplicaTier) Forward(ctx context.Context, slot int, call *lockservice.
 				return c.Manager.NoResponseError(ctx.Err())
 			}
 		}
-		// call.Next builds the query for each attempt, given whether the client is connected.
-		return client.StreamQuery(ctx, c.Conn, func() *protocol.Query { return call.Next(c.Linked()) }, call.HandleResponse)
+		return client.StreamQuery(ctx, c.Conn, call.Next, call.HandleResponse)
 	})
 }
 

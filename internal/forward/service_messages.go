@@ -17,7 +17,7 @@ const MethodService = "lock_service"
 
 // The operations of a ServiceRequest.
 const (
-	OpOpen         = "open"
+	OpOpen         = "open" // only earlier releases send it, and the lock service refuses it
 	OpOpenNumbered = "open_numbered"
 	OpKeepAlive    = "keep_alive"
 	OpRenew        = "renew"

@@ -14,10 +14,11 @@ import (
 //
 // A returned lease is how long the caller may use its locks, measured from before it sent the request.
 type Hosting interface {
+	// Open asks for a session without numbers, which is refused. Its error shows the request for a numbered one.
 	Open(ctx context.Context, owner string, ttl time.Duration) (id string, lease time.Duration, err error)
 	KeepAlive(ctx context.Context, id string) (lease time.Duration, err error)
 	Close(ctx context.Context, id string) error
-	// Acquire waits up to wait for the lock. options is a []quorumlock.AcquireOption.
+	// Acquire renews a hold of a session without numbers, which an earlier release has opened. options is a []quorumlock.AcquireOption.
 	Acquire(ctx context.Context, id, name string, wait time.Duration, options any) (Grant, error)
 	// Release releases the hold with the given token. If token is 0, it ends any hold or wait of the session on name.
 	Release(ctx context.Context, id, name string, token fencing.Token) error
@@ -48,8 +49,8 @@ type NumberedHosting interface {
 	// Renew is like KeepAlive, but also returns the holds of a numbered session that were revoked by force. It reports
 	// each hold until the caller acknowledges the loss by releasing it.
 	Renew(ctx context.Context, id string) (lease time.Duration, lost []Claim, err error)
-	// AcquireClaim is like Acquire. If it fails because the lock is held, Grant.Waiting tells whether the claim is
-	// still queued.
+	// AcquireClaim waits up to wait for the lock. If it fails because the lock is held, Grant.Waiting tells whether the
+	// claim is still queued.
 	AcquireClaim(ctx context.Context, id string, c Claim, wait time.Duration, options any) (Grant, error)
 	ReleaseClaim(ctx context.Context, id string, c Claim, token fencing.Token) error
 }

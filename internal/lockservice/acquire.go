@@ -10,7 +10,6 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
-	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/server/tenant"
 	"github.com/quorumlock/quorumlock/internal/session"
@@ -31,7 +30,7 @@ type claimState struct {
 
 	shared      bool
 	nonBlocking bool // the request only tries to get the lock
-	abandoned   bool // the claim expires soon, unless a call requests it again (rejoins it)
+	abandoned   bool // the claim expires soon; only in an unnumbered session
 }
 
 // findClaim looks up a session's claim in the local state machine.
@@ -57,7 +56,7 @@ func (g *serviceGroup) findClaim(s serviceSession, id link.Claim) (found claimSt
 func (h handler) newAcquire(
 	ctx context.Context, secret string, c link.Claim, wait time.Duration, options []session.AcquireOption,
 ) (ac *acquireCall, err error) {
-	ac = &acquireCall{srv: h.srv, relayActivity: h.relayActivity, number: c.Number, start: h.srv.LeaseClock()}
+	ac = &acquireCall{srv: h.srv, number: c.Number, start: h.srv.LeaseClock()}
 	ac.deadline = ac.start + wait
 	if ac.request, err = h.srv.local.Manager.CheckAcquire(ctx, []string{c.Name}, options); err != nil {
 		return nil, err
@@ -65,19 +64,22 @@ func (h handler) newAcquire(
 	if ac.session, err = h.findSession(ctx, secret); err != nil {
 		return nil, err
 	}
-	return ac, ac.session.checkClaimNumber(c.Number)
+	return ac, ac.session.checkClaimNumber(c)
 }
 
-// acquire serves the call on this replica, by proposing a command to the log of the lock's group. op is
-// wire.AcquireWithOptions, which finds or creates the claim, or wire.Rejoin, which only finds it.
-func (h handler) acquire(ctx context.Context, op wire.Op, ac *acquireCall) (link.Grant, error) {
+// acquire serves the call on this replica, by proposing a command to the log of the lock's group. With holdsOnly, a call
+// of an unnumbered session can only confirm a hold that the session has.
+func (h handler) acquire(ctx context.Context, holdsOnly bool, ac *acquireCall) (link.Grant, error) {
 	if ac.tracked = h.trackSession(ac.session, false /* hasReservation */); ac.tracked == nil { // the session has ended
 		return link.Grant{}, errUnknownSession
 	}
 	ac.group = h.srv.groupOf(ac.request.Name)
 	ac.register()
 	defer ac.unregister()
-	return ac.acquire(ctx, op)
+	if !ac.session.numbered {
+		return ac.acquireByName(ctx, holdsOnly)
+	}
+	return ac.acquire(ctx)
 }
 
 // An acquireCall is an in-flight acquire of a lock-service session. In a numbered session, the caller chooses the
@@ -92,19 +94,13 @@ type acquireCall struct {
 	wake        chan struct{}       // signaled when the claim may have changed
 	reservation *tenant.Reservation // quota reserved until the claim exists; guarded by srv.Mu
 
-	// The relay is the replica that forwarded the call to this owner of a slot (a shard of the in-memory fast tier).
-	// The relay is also a client of the slot, and submits entries such as its own lease renewals to the slot's log.
-	// Each such entry shows that the relay is still running.
-	relayActivity  *proc.Broadcast // notified of each such entry; nil if the call was not forwarded
-	nextRelayEntry <-chan struct{} // set while a renewal is due, and closed when the relay's next entry arrives
-
 	proposed commandResult // the command that created or found the claim
 	timedOut bool          // the call has proposed to cancel its wait
 
 	// These times are read from srv.LeaseClock, a monotonic clock.
 	start     time.Duration // when the call arrived
 	deadline  time.Duration // when the call stops waiting
-	renewedAt time.Duration // when this call last sent a renewal, which goes to every group
+	renewedAt time.Duration // when this call sent its renewal, which goes to every group
 }
 
 // register arranges for ac.wake to be signaled when the claim changes.
@@ -133,71 +129,53 @@ func (ac *acquireCall) claimID() link.Claim {
 
 func (ac *acquireCall) currentClaim() claimState { return ac.group.findClaim(ac.session, ac.claimID()) }
 
-// acquire requests the lock, and watches the state machine for the outcome. If the claim ends, the call ends too: the
-// caller may have retried at another replica, received the grant there, and released the lock. A new request would then
-// take the lock a second time. The only exception is a cluster at an old feature level (log format version).
-func (ac *acquireCall) acquire(ctx context.Context, op wire.Op) (link.Grant, error) {
+// acquire requests the lock, and watches the state machine for the outcome. The claim outlives the call, since only the
+// caller knows whether it will repeat the call.
+func (ac *acquireCall) acquire(ctx context.Context) (link.Grant, error) {
 	if err := ac.reserveQuota(); err != nil {
 		return link.Grant{}, ac.request.RejectionError(err)
 	}
-	err := ac.proposeClaim(ctx, op)
-	if errors.Is(err, errs.ErrSessionExpired) {
-		err = errUnknownSession
-	} else if err == errNotGranted && op == wire.Rejoin {
-		err = ErrPossibleDuplicate // a resent call found no claim, so the caller may already have acquired and released the lock
-	}
+	err := ac.proposeClaim(ctx, wire.AcquireWithOptions)
 	for err == nil {
 		claim := ac.currentClaim()
 		switch {
 		case ctx.Err() != nil: // the caller has hung up
 			err = fmt.Errorf("acquire %q: %w", ac.request.Name, ac.group.NoResponseError(ctx.Err()))
-		case claim.seq != ac.proposed.requestSeq && ac.group.FeatureLevel() < lockfsm.LevelForNumberedRequests && ac.srv.LeaseClock() < ac.deadline:
-			// At this feature level, another call's late cancel can end the claim, so request the lock again.
-			if err = ac.reserveQuota(); err != nil {
-				return link.Grant{}, ac.request.RejectionError(err)
-			}
-			err = ac.proposeClaim(ctx, wire.AcquireWithOptions)
-		case claim.seq != ac.proposed.requestSeq: // do not adopt another claim, since the call that created it may withdraw it
+		case claim.seq != ac.proposed.requestSeq:
 			return link.Grant{}, ac.claimEndedError()
-		case ac.timedOut && (claim.token == 0 || claim.abandoned):
-			// The claim has survived this call's cancel, so a later call has taken over the wait. For a numbered
-			// session, set Grant.Waiting to tell the caller that its claim is still queued.
-			return link.Grant{Waiting: ac.session.numbered}, ac.acquireError(errNotGranted)
-		case claim.abandoned:
-			err = ac.proposeClaim(ctx, wire.Rejoin)
 		case claim.token != 0:
-			var lease time.Duration
-			if lease, err = ac.srv.backend.leaseForGrant(ctx, ac); err == nil {
-				return link.Grant{Token: claim.token, Slots: claim.permitIndexes, Lease: lease}, nil
-			}
-		case ac.session.numbered && ac.srv.LeaseClock() >= ac.renewalDue() && (claim.nonBlocking || ac.srv.LeaseClock() < ac.deadline):
+			return ac.grant(claim), nil
+		case ac.timedOut: // the claim has survived this call's cancel, so a later call has taken over the wait
+			return link.Grant{Waiting: true}, ac.acquireError(errNotGranted)
+		case ac.srv.LeaseClock() >= ac.renewalDue() && (claim.nonBlocking || ac.srv.LeaseClock() < ac.deadline):
 			return link.Grant{Waiting: true}, ac.acquireError(errNotGranted)
 		default:
 			err = ac.wait(ctx, claim)
 		}
 	}
-	if ac.proposed.requestSeq != 0 && !ac.session.numbered {
-		ac.group.EnqueueUndo(ac.session.cancelCommand(ac.request.Name, ac.proposed))
-	}
 	return link.Grant{}, ac.acquireError(err)
+}
+
+// grant describes a hold, with the lease that this call's renewal gives it.
+func (ac *acquireCall) grant(hold claimState) link.Grant {
+	return link.Grant{Token: hold.token, Slots: hold.permitIndexes, Lease: ac.srv.leaseOf(ac.session, ac.start, ac.renewedAt)}
 }
 
 // errNotGranted means that the call ends without a grant. The caller is told that the lock is held.
 var errNotGranted = &rejectionError{lockfsm.CauseHeld}
 
-// proposeClaim creates or finds the claim, and renews the session.
-func (ac *acquireCall) proposeClaim(ctx context.Context, op wire.Op) error {
+// proposeClaim renews the session. op is wire.AcquireWithOptions, which finds or creates the claim, or wire.Rejoin, which
+// only finds it.
+func (ac *acquireCall) proposeClaim(ctx context.Context, op wire.Op) (err error) {
 	o := &ac.request.Options
 	c := ac.session.command(op, ac.request.Name, ac.number)
 	c.Mode, c.Wait, c.MaxWaiters = uint8(o.Mode), ac.deadline > ac.start, uint64(o.MaxQueue)
 	permits, semaphoreSize := uint64(o.Permits), uint64(o.Limit)
 	c.Extras.Permits, c.Extras.Total, c.Extras.Delay, c.Extras.Value = permits, semaphoreSize, session.Milliseconds(o.Delay), o.Value
-	ac.renewedAt, ac.nextRelayEntry = ac.srv.LeaseClock(), nil
-	result, err := ac.srv.proposeForSession(ctx, ac.session, ac.group, c)
-	// proposeForSession also renews the session in the other groups, and fails if the session has ended in one of them
-	// or a group does not respond. The claim may exist all the same, so record it regardless of err.
-	if result.requestSeq != 0 {
-		ac.proposed = result
+	ac.renewedAt = ac.srv.LeaseClock()
+	ac.proposed, err = ac.srv.proposeForSession(ctx, ac.session, ac.group, c)
+	if errors.Is(err, errs.ErrSessionExpired) {
+		return errUnknownSession
 	}
 	if rejection, ok := err.(*rejectionError); ok && rejection.cause == lockfsm.CauseNotFound { // there was nothing to rejoin
 		return errNotGranted
@@ -213,80 +191,40 @@ func (ac *acquireCall) claimEndedError() error {
 	return ac.acquireError(errNotGranted)
 }
 
-// renewalDue returns when the session must next be renewed. A call of a numbered session returns at that time, because
-// only the caller may renew such a session.
+// renewalDue returns when the session must next be renewed. A waiting call returns at that time, because only the caller
+// may renew its session.
 func (ac *acquireCall) renewalDue() time.Duration {
-	every := sessions.RenewEvery(ac.session.ttl)
-	if ac.relayActivity != nil && !ac.session.numbered {
-		// A due renewal is sent only after the relay's next entry (see mayRenew). An idle relay sends an entry only
-		// when it renews its own lease in the slot. So halve this session's interval, to make its renewal due well
-		// before that entry arrives.
-		every /= 2
-	}
-	return ac.renewedAt + every
+	return ac.renewedAt + sessions.RenewEvery(ac.session.ttl)
 }
 
-// mayRenew reports whether a due renewal may be sent. The connection of a crashed relay stays open until a timeout, so
-// a forwarded wait is renewed only after the relay has sent another entry.
-func (ac *acquireCall) mayRenew() bool {
-	if ac.relayActivity == nil {
-		return true
-	}
-	if ac.nextRelayEntry == nil {
-		ac.nextRelayEntry = ac.relayActivity.Wait()
-	}
-	return proc.IsClosed(ac.nextRelayEntry)
-}
-
-// wait performs one step of waiting for a grant. It cancels the wait at the deadline, renews an unnumbered session and
-// its wait when due, or sleeps until the next event.
+// wait performs one step of waiting for a grant. It cancels the wait at the deadline, or sleeps until the next event.
 //
 // A non-blocking request ignores the deadline. It is queued only if another process has kept the lock cached after a
 // release, and it waits for that process to report whether the lock is in use.
 func (ac *acquireCall) wait(ctx context.Context, claim claimState) error {
 	now := ac.srv.LeaseClock()
-	switch {
-	case now >= ac.deadline && !claim.nonBlocking:
-		c := ac.session.cancelCommand(ac.request.Name, ac.proposed)
-		// A cancel reuses the Wait field to mean "only if the claim is still waiting". So a grant that races with the
-		// cancel survives, and this call can still report it.
-		c.Wait = true
-		ac.timedOut = true
-		_, err := ac.group.propose(ctx, c)
-		return err
-	case now >= ac.renewalDue() && !ac.session.numbered && ac.mayRenew():
-		_, err := ac.srv.proposeForSession(ctx, ac.session, ac.group, ac.session.command(wire.Renew, ac.request.Name, claim.seq))
-		if err == nil {
-			ac.renewedAt, ac.nextRelayEntry = now, nil
-		}
-		return err
+	if now >= ac.deadline && !claim.nonBlocking {
+		return ac.cancelWait(ctx)
 	}
 	delay := ac.renewalDue() - now
-	switch {
-	case ac.nextRelayEntry != nil:
-		delay = ac.session.ttl
-	case !ac.session.numbered:
-		delay = ac.srv.untilRenewalBatch(ac.session.ttl, delay)
-	}
 	if !claim.nonBlocking {
 		delay = min(delay, ac.deadline-now)
 	}
-	if !ac.srv.Sleep(delay, ac.wake, ctx.Done(), ac.nextRelayEntry) {
+	if !ac.srv.Sleep(delay, ac.wake, ctx.Done()) {
 		return ac.srv.Err()
 	}
 	return nil
 }
 
-// undoLocked reverts a command that was applied after its caller hung up. The command either opened a session, or ran on
-// behalf of one (wire.ForServiceSession). createdSeq identifies the claim that it created, and is 0 if there is none.
-// The caller must hold srv.Mu.
-func (g *serviceGroup) undoLocked(c *wire.Command, createdSeq uint64) {
-	numbered := c.RequestSeq != 0 // only the caller may end a numbered claim
-	if c.Op != wire.ForServiceSession {
-		g.srv.backend.undoOpenLocked(g, c)
-	} else if createdSeq != 0 && !numbered {
-		g.EnqueueUndoLocked(serviceSession{id: c.Extras.Target}.cancelCommand(c.Name, commandResult{requestSeq: createdSeq, proposalID: c.Extras.CallID}))
-	}
+// cancelWait withdraws the claim that this call has proposed. A grant that races with the cancel survives, so the call
+// can still report it.
+func (ac *acquireCall) cancelWait(ctx context.Context) error {
+	c := ac.session.command(wire.Cancel, ac.request.Name, ac.proposed.requestSeq)
+	// A Cancel reuses two fields. Wait means "only if the claim is still waiting", and MaxWaiters names the proposal.
+	c.Wait, c.MaxWaiters = true, ac.proposed.proposalID
+	ac.timedOut = true
+	_, err := ac.group.propose(ctx, c)
+	return err
 }
 
 // acquireError converts a rejection by the state machine into the error for the caller. It returns other errors as is.

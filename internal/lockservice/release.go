@@ -14,11 +14,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// hangUpCheckWait is how long an ambiguous release (see releaseByName) waits to learn whether its caller has already
-// disconnected, which cancels its context. The wait is needed because a server that resumes after a pause reads the
-// request from its socket first, and only then sees that the connection was closed.
-const hangUpCheckWait = 5 * time.Millisecond
-
 // newRelease validates the arguments of a release, and looks up its session. secret is the session's secret ID. c names
 // the lock and, if the caller numbers its lock requests, the request to release. arrived is when the request reached
 // the cluster, as a reading of the monotonic srv.LeaseClock.
@@ -32,7 +27,7 @@ func (h handler) newRelease(
 	if err != nil {
 		return r, err
 	}
-	return releaseCall{h.srv.groupOf(c.Name), s, c, token, arrived}, s.checkClaimNumber(c.Number)
+	return releaseCall{h.srv.groupOf(c.Name), s, c, token, arrived}, s.checkClaimNumber(c)
 }
 
 // run serves the call on this replica. It proposes the release to the log of the lock's group, and waits until it is
@@ -82,39 +77,6 @@ func (r *releaseCall) releaseByNumber(ctx context.Context) error {
 		}
 	}
 	return r.propose(ctx, r.claim.Number)
-}
-
-// releaseByName ends the claim that the session had when the request arrived. This replica may first have to catch up
-// with a call that another replica has just served. Without a token, or with the token of a shared lock, which several
-// holders may have, the request is ambiguous. If it was delayed, the caller may have timed out, retried and acquired
-// the lock again, and the request would then end the new hold. So an ambiguous request fails if it is old, or if its
-// caller has disconnected.
-func (r *releaseCall) releaseByName(ctx context.Context) error {
-	g, srv := r.group, r.group.srv
-	for attempt := range 2 {
-		if attempt == 1 {
-			if err := g.ReadBarrier(ctx); err != nil {
-				return err
-			}
-		}
-		found := g.findClaimOrLostHold(r.session, r.claim)
-		if found.seq == 0 || r.token != 0 && r.token != found.token {
-			continue
-		}
-		if r.token == 0 || found.shared {
-			if srv.LeaseClock()-r.arrived > srv.ElectionTimeout/2 {
-				return ErrPossibleDuplicate
-			}
-			srv.Sleep(hangUpCheckWait, ctx.Done())
-		}
-		if ctx.Err() != nil {
-			return fmt.Errorf("release %q: %w", r.claim.Name, g.NoResponseError(ctx.Err()))
-		}
-		if err := r.propose(ctx, found.seq); !errors.Is(err, errs.ErrNotHeld) {
-			return err
-		}
-	}
-	return errs.ErrNotHeld
 }
 
 // findClaimOrLostHold is like findClaim, but falls back to a hold that was released by force and that the caller has

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
@@ -18,7 +17,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
-	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // A Replica is a replica's part of the lock service, which serves clients in other languages. It serves names of the
@@ -40,8 +38,7 @@ func NewReplica(ls *local.State, tenants *tenant.Registry, reader protocol.Reade
 	return r
 }
 
-// Hosting returns the lock service's API for one caller, whose sessions the cluster hosts (keeps on its behalf). The
-// API also supports numbered sessions, whose callers number their lock requests.
+// Hosting returns the lock service's API for one caller, whose sessions the cluster hosts (keeps on its behalf).
 func (r *Replica) Hosting(caller *link.Caller) link.NumberedHosting {
 	return r.HostingForwarded(caller, 0)
 }
@@ -62,39 +59,6 @@ func (r *Replica) AddStats(s *locktype.Stats) {
 
 // limitLease returns lease unchanged. Unlike a slot, the strict tier never shortens a lease.
 func (r *Replica) limitLease(lease, leaseStart time.Duration) time.Duration { return lease }
-
-// leaseForGrant returns the lease to report with a granted acquire, and renews the session once more if necessary.
-//
-// The caller counts the reported lease from before it sent the request, so the time spent waiting for the lock is added
-// to that lease. Only 7/8 of the wait is added, to allow for clock drift. The other 1/8 is the uncredited time: because
-// it is not added, the caller has that much less time left when the grant arrives. After a long wait little or no time
-// may be left, so the session is renewed again. If an ordinary renewal is too short to cover the uncredited time, the
-// renewal asks for an extension: a period during which the session cannot expire. A dead caller keeps all its locks for
-// that period, so it is capped at 1.6 TTL. That is twice the 0.8 TTL after which the cluster expires an unrenewed
-// session (sessions.Lease).
-//
-// A numbered session needs no extension, because its caller renews while it waits.
-func (r *Replica) leaseForGrant(ctx context.Context, ac *acquireCall) (time.Duration, error) {
-	s := ac.session
-	ordinaryLease := sessions.Trust(s.ttl) // Trust returns 0.7 TTL: how long the caller may rely on the session after a renewal
-	lease, waited, minLease := r.leaseOf(s, ac.start, ac.renewedAt), r.LeaseClock()-ac.start, ordinaryLease/2
-	// Extensions came with the same feature level as numbered requests.
-	if lease-waited >= minLease || s.numbered ||
-		slices.ContainsFunc(r.groups, func(g *serviceGroup) bool { return g.FeatureLevel() < lockfsm.LevelForNumberedRequests }) {
-		return lease, nil
-	}
-	c := s.command(wire.Renew, noLockName, noRequestSeq)
-	guaranteed := ordinaryLease
-	uncredited := waited - session.DiscountDrift(waited)
-	maxExtension := sessions.Lease(2 * s.ttl)
-	extension := min((minLease+uncredited)*8/7+time.Millisecond, maxExtension).Truncate(time.Millisecond) // 8/7 offsets DiscountDrift
-	if session.DiscountDrift(extension) > max(guaranteed, uncredited) {
-		// A Renew command carries its extension in Delay.
-		c.Extras.Delay, guaranteed = session.Milliseconds(extension), session.DiscountDrift(extension)
-	}
-	_, err := r.proposeForSession(ctx, s, nil /* in every group */, c)
-	return session.DiscountDrift(waited) + guaranteed, err
-}
 
 // undoOpenLocked queues a Close command for the session that open created. The state machine records each session as a
 // client of its own, under the hash of the session's secret (Key).
@@ -122,12 +86,25 @@ func (rt router) AcquireClaim(ctx context.Context, secret string, c link.Claim, 
 	if err != nil {
 		return link.Grant{}, err
 	}
-	if !shard.IsFast(c.Name) {
-		return rt.acquire(ctx, wire.AcquireWithOptions, ac)
+	holdsOnly := !ac.session.numbered && !actsAsEarlierRelease(ctx)
+	grant, err := rt.acquireInTier(ctx, secret, holdsOnly, ac)
+	if holdsOnly && (errors.Is(err, ErrPossibleDuplicate) || errors.Is(err, errs.ErrHeld)) {
+		return link.Grant{}, ac.session.unnumberedError()
 	}
-	o := &ac.request.Options
-	return rt.forwardToSlot(ctx, shard.SlotOf(c.Name), ac.session, secret, ac.start, protocol.ServiceQuery{
-		Op: wire.AcquireWithOptions, Lock: c.Name, Number: c.Number, Wait: wait,
+	return grant, err
+}
+
+func (rt router) acquireInTier(ctx context.Context, secret string, holdsOnly bool, ac *acquireCall) (link.Grant, error) {
+	name, o := ac.request.Name, &ac.request.Options
+	if !shard.IsFast(name) {
+		return rt.acquire(ctx, holdsOnly, ac)
+	}
+	wait := ac.deadline - ac.start
+	if holdsOnly {
+		wait = 0 // an owner of an earlier release would go on waiting
+	}
+	return rt.forwardToSlot(ctx, shard.SlotOf(name), ac.session, secret, ac.start, protocol.ServiceQuery{
+		Op: wire.AcquireWithOptions, Lock: name, Number: ac.number, Wait: wait, Rejoin: holdsOnly,
 		Mode: o.Mode, Permits: o.Permits, Limit: o.Limit, MaxQueue: o.MaxQueue, Delay: o.Delay, Value: o.Value,
 	})
 }

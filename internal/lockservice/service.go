@@ -1,7 +1,6 @@
 package lockservice
 
 import (
-	"context"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -38,8 +37,6 @@ type service struct {
 type tierBackend interface {
 	// limitLease shortens a lease to what the tier can guarantee. leaseStart is a reading of Env.LeaseClock.
 	limitLease(lease, leaseStart time.Duration) time.Duration
-	// leaseForGrant returns the duration of the lease to report with a granted acquire.
-	leaseForGrant(ctx context.Context, ac *acquireCall) (time.Duration, error)
 	// undoOpenLocked is called when a session was opened for a program that has hung up. Env.Mu must be held.
 	undoOpenLocked(g *serviceGroup, open *wire.Command)
 }
@@ -57,8 +54,8 @@ func newService(ls *local.State, tenants *tenant.Registry, backend tierBackend) 
 		srv.groups = append(srv.groups, &serviceGroup{Group: g, srv: srv})
 	}
 	ls.Observe(srv)
-	// Undo each command that is applied after its caller has given up.
-	ls.Manager.OnAbandoned(func(group int, c *wire.Command, requestSeq uint64) { srv.groups[group].undoLocked(c, requestSeq) })
+	// Undo each open that is applied after its caller has given up. A claim stays, because only its caller may end it.
+	ls.Manager.OnAbandoned(func(group int, open *wire.Command) { backend.undoOpenLocked(srv.groups[group], open) })
 	return srv
 }
 

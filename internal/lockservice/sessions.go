@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
@@ -32,10 +33,6 @@ import (
 type handler struct {
 	srv    *service
 	caller *link.Caller
-
-	// relayActivity is nil unless the calls were forwarded by another replica, the relay. It is notified of each log
-	// entry from the relay, as a sign that the relay is still running.
-	relayActivity *proc.Broadcast
 }
 
 // The state machine registers a new client for each lock-service session, so that client never has a second session.
@@ -46,13 +43,8 @@ const onlySessionSeq = 1
 // A command that concerns a whole session has these in place of a lock name and a claim number.
 const noLockName, noRequestSeq = "", 0
 
-// Open opens a session, and returns its secret ID and its lease, the time for which the caller may use its locks
-// without a renewal.
-func (h handler) Open(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
-	return h.openSession(ctx, wire.OpenServiceSession, owner, ttl)
-}
-
-// OpenNumbered is like Open, but the caller numbers each claim (lock request), so that late duplicates are harmless.
+// OpenNumbered opens a session, and returns its secret ID and its lease, the time for which the caller may use its locks
+// without a renewal. The caller numbers each claim (lock request), so that late duplicates are harmless.
 func (h handler) OpenNumbered(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
 	return h.openSession(ctx, wire.OpenNumberedServiceSession, owner, ttl)
 }
@@ -226,13 +218,7 @@ func (g *serviceGroup) propose(ctx context.Context, c wire.Command) (commandResu
 			return commandResult{}, &rejectionError{outcome.Cause}
 		}
 		// CauseGap means that the command was applied, but this replica skipped its entry by installing a snapshot.
-		// Repeat the command to learn the result. An unnumbered acquire is repeated as a lookup (wire.Rejoin), which
-		// finds a claim but never creates one. A second acquire could be applied after the caller's release, and take
-		// the lock again.
-		if wire.Op(extras.Kind) == wire.AcquireWithOptions && c.RequestSeq == 0 && g.FeatureLevel() >= lockfsm.LevelForNumberedRequests {
-			c.Extras = new(extras)
-			c.Extras.Kind = uint8(wire.Rejoin)
-		}
+		// Repeat the command to learn the result.
 	}
 }
 
@@ -275,9 +261,6 @@ func (h handler) findSession(ctx context.Context, secret string) (s serviceSessi
 
 var errUnknownSession = fmt.Errorf("%w, was closed or never opened: open a new one", errs.ErrSessionExpired)
 
-// ErrPossibleDuplicate rejects an unnumbered request that may be a late duplicate.
-var ErrPossibleDuplicate = fmt.Errorf("%w: the request was delayed, and could undo a later request of the same caller: retry", errs.ErrNoQuorum)
-
 // KeepAlive is like Renew, but reports lost holds as an error in a numbered session too.
 func (h handler) KeepAlive(ctx context.Context, secret string) (time.Duration, error) {
 	lease, lost, err := h.Renew(ctx, secret)
@@ -295,7 +278,7 @@ func (h handler) Renew(ctx context.Context, secret string) (time.Duration, []lin
 	if err != nil {
 		return 0, nil, err
 	}
-	h.srv.Sleep(h.srv.untilRenewalBatch(s.ttl, 0 /* minDelay */), ctx.Done())
+	h.srv.Sleep(h.srv.untilRenewalBatch(s.ttl), ctx.Done())
 	renewedAt := h.srv.LeaseClock()
 	if _, err := h.srv.proposeForSession(ctx, s, nil /* in every group */, s.command(wire.Renew, noLockName, noRequestSeq)); err != nil {
 		return 0, nil, err
@@ -336,11 +319,11 @@ func errReleasedByForce(lost []link.Claim) error {
 		errs.ErrNotHeld, what)
 }
 
-// untilRenewalBatch returns the time until the first renewal batch that is more than minDelay away. Batches are at
-// fixed intervals, which lets many sessions share a log entry.
-func (sv *service) untilRenewalBatch(ttl, minDelay time.Duration) time.Duration {
+// untilRenewalBatch returns the time until the next renewal batch. Batches are at fixed intervals, which lets many
+// sessions share a log entry.
+func (sv *service) untilRenewalBatch(ttl time.Duration) time.Duration {
 	interval := min(ttl/32, sv.ElectionTimeout/8)
-	return minDelay + interval - (sv.Uptime()+minDelay)%interval
+	return interval - sv.Uptime()%interval
 }
 
 // proposeForSession proposes one command in each group. If target is nil, all groups get c. Otherwise target gets c and
@@ -385,7 +368,7 @@ type serviceSession struct {
 	id       sessions.ID
 	ttl      time.Duration
 	owner    string
-	numbered bool // the caller numbers its claims
+	numbered bool // the caller numbers its claims; false only if an earlier release has opened the session
 }
 
 // command returns a command that performs op on behalf of the session. name and requestSeq identify a claim.
@@ -394,20 +377,19 @@ func (s serviceSession) command(op wire.Op, name string, requestSeq uint64) wire
 }
 
 // checkClaimNumber checks that a call has a claim number if and only if its session is numbered.
-func (s serviceSession) checkClaimNumber(number uint64) error {
+func (s serviceSession) checkClaimNumber(c link.Claim) error {
 	switch {
-	case s.numbered && number == 0:
-		return check.Invalid("number", "0",
-			"must be 1 or more in a numbered session: a new claim takes the next number, and its repeats and its Release carry the same one")
-	case !s.numbered && number != 0:
-		return check.Invalid("number", fmt.Sprint(number), `needs a session that was opened with "numbered": true`)
+	case s.numbered && c.Number == 0:
+		return check.Invalid("number", "0", fmt.Sprintf(`must be 1 or more, as in {"session_id":"...","name":%s,"number":1}: `+
+			"a new claim takes the next number, and its repeats and its Release carry the same one", jsonString(c.Name)))
+	case !s.numbered && c.Number != 0:
+		return s.unnumberedError()
 	}
 	return nil
 }
 
-// cancelCommand returns the command that withdraws the claim that a call has proposed.
-func (s serviceSession) cancelCommand(name string, proposed commandResult) wire.Command {
-	c := s.command(wire.Cancel, name, proposed.requestSeq)
-	c.MaxWaiters = proposed.proposalID // a Cancel reuses this field to name the proposal whose claim it withdraws
-	return c
+// jsonString quotes text for a request that an error shows.
+func jsonString(text string) []byte {
+	quoted, _ := json.Marshal(text) // a string cannot fail
+	return quoted
 }

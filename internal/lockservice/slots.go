@@ -14,7 +14,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
-	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/server/tenant"
@@ -43,31 +42,24 @@ type SlotCall struct {
 	arrived time.Duration // when the request arrived, by srv.LeaseClock
 	wait    time.Duration // how long after its arrival the call may wait for the lock
 
-	sent         bool                      // the query was sent at least once
 	sessionEnded bool                      // the session ended before a response arrived
 	response     *protocol.ServiceResponse // nil until the owner has responded
 }
 
 // Next returns the query to send, or nil to stop. It is called again whenever the link (connection) to the owner
-// closes. linked reports whether there is a link now.
-func (c *SlotCall) Next(linked bool) *protocol.Query {
+// closes.
+func (c *SlotCall) Next() *protocol.Query {
 	srv, s, q := c.srv, c.session, &c.query
-	// The session may have ended while the slot had no owner. Only numbered sessions (whose callers number their lock
-	// requests) are checked, since the caller of an unnumbered session need not renew it while waiting.
+	// The session may have ended while the slot had no owner.
 	//
 	// The state machine keeps a separate client record for each lock-service session, so the session has ended if that
 	// record has no sessions left. Clients and replicas share one ID space, so the Replica field holds the record's ID.
 	clientID := s.id.Replica
-	if c.sessionEnded = q.Op == wire.AcquireWithOptions && s.numbered && !srv.groups[0].HasSessions(clientID, s.id.Epoch); c.sessionEnded {
+	if c.sessionEnded = q.Op == wire.AcquireWithOptions && !srv.groups[0].HasSessions(clientID, s.id.Epoch); c.sessionEnded {
 		return nil
 	}
 	q.Age = srv.LeaseClock() - c.arrived
 	q.Wait = max(c.wait-q.Age, 0)
-	// If an unnumbered call is old when it is resent, its caller may have retried it and already released the lock. So
-	// the call may only rejoin (attach to) an existing lock request, and must not create one. A recent call is resent as
-	// is, because its caller has had no time to retry it.
-	q.Rejoin = c.sent && q.Number == 0 && q.Age > srv.ElectionTimeout/2
-	c.sent = c.sent || linked
 	return &protocol.Query{Kind: protocol.QueryService, Service: q}
 }
 
@@ -83,11 +75,11 @@ func (c *SlotCall) CallLocal(ctx context.Context, owner *Slot) bool {
 		return false
 	}
 	defer owner.Goroutines.Done()
-	q := c.Next(true)
+	q := c.Next()
 	if q == nil {
 		return true
 	}
-	resp, ok := owner.ServeForwarded(ctx, q.Service, nil)
+	resp, ok := owner.ServeForwarded(ctx, q.Service)
 	if ok {
 		c.response = &resp
 	}
@@ -194,24 +186,18 @@ func (sl *Slot) limitLease(lease, leaseStart time.Duration) time.Duration {
 	return max(min(lease, session.DiscountDrift(now-leaseStart+sl.remaining())), 0)
 }
 
-// leaseForGrant returns the lease of a granted lock as it stands, without another renewal.
-func (sl *Slot) leaseForGrant(_ context.Context, ac *acquireCall) (time.Duration, error) {
-	return sl.leaseOf(ac.session, ac.start, ac.renewedAt), nil
-}
-
 // undoOpenLocked is called when a session was opened for a caller that has hung up. A slot deliberately does nothing
 // and lets the session expire, since another call may have opened the same session.
 func (sl *Slot) undoOpenLocked(*serviceGroup, *wire.Command) {}
 
 // ServeForwarded serves a forwarded call. It returns false for a failure that is unrelated to the lock, after which the
-// call should be retried at the next owner. relayActivity is notified of each entry that the forwarding replica sends
-// to the slot, which shows that the replica is still running. It is nil for a call from this process.
-func (sl *Slot) ServeForwarded(ctx context.Context, q *protocol.ServiceQuery, relayActivity *proc.Broadcast) (resp protocol.ServiceResponse, ok bool) {
+// call should be retried at the next owner.
+func (sl *Slot) ServeForwarded(ctx context.Context, q *protocol.ServiceQuery) (resp protocol.ServiceResponse, ok bool) {
 	var err error
 	// The Caller built here has no certificate name, so its Host determines its tenant. Each forwarded tenant therefore
 	// gets a pseudo-host of its own. The text of the prefix matters only in that no real host starts with it.
 	const pseudoHostPrefix = "hosted, "
-	h := handler{sl.service, &link.Caller{Host: pseudoHostPrefix + q.Tenant, Quotas: q.Quotas, MaxClients: math.MaxInt}, relayActivity}
+	h := handler{sl.service, &link.Caller{Host: pseudoHostPrefix + q.Tenant, Quotas: q.Quotas, MaxClients: math.MaxInt}}
 	resp.Grant, err = h.serveInSlot(ctx, q)
 	switch {
 	case err == nil, errors.As(err, &resp.HeldErr), errors.As(err, &resp.ModeErr), errors.As(err, &resp.QuotaErr):
@@ -237,16 +223,12 @@ func (h handler) serveInSlot(ctx context.Context, q *protocol.ServiceQuery) (gra
 	serve := func() {
 		switch q.Op {
 		case wire.AcquireWithOptions:
-			op := wire.AcquireWithOptions
-			if q.Rejoin && h.srv.groups[0].FeatureLevel() >= lockfsm.LevelForNumberedRequests {
-				op = wire.Rejoin
-			}
 			var ac *acquireCall
 			ac, err = h.newAcquire(ctx, q.Session, c, q.Wait, []session.AcquireOption{func(o *session.AcquireOptions) {
 				*o = session.AcquireOptions{Mode: q.Mode, Permits: q.Permits, Limit: q.Limit, MaxQueue: q.MaxQueue, Delay: q.Delay, Value: q.Value}
 			}})
 			if err == nil {
-				grant, err = h.acquire(ctx, op, ac)
+				grant, err = h.acquire(ctx, q.Rejoin, ac)
 			}
 		case wire.Release:
 			var r releaseCall

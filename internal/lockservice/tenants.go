@@ -97,20 +97,10 @@ func (g *serviceGroup) handleEffectLocked(e *lockfsm.Effect) {
 	if u == nil {
 		return
 	}
-	name := e.Name
-	if e.Kind == lockfsm.TimerStarted && e.Timer == lockfsm.AbandonedTimeout {
-		// A caller has disconnected and abandoned its claim, which expires after a grace period. Another call of the
-		// same session, such as a retry, may be waiting for that claim. Wake that call, which then requests the claim
-		// again to keep it alive. The effect has no lock name, so TimeoutName reads the name from the stored record of
-		// the claim's timer.
-		name = g.Machine.ViewLocked().TimeoutName(client, e.RequestSeq)
-	}
-	for _, number := range [...]uint64{0, e.RequestSeq} {
-		for _, ac := range u.calls[link.Claim{Name: name, Number: number}] {
-			proc.Signal(ac.wake)
-			if e.Kind == lockfsm.Granted || e.Kind == lockfsm.Queued { // ApplyEffect counts the claim from now on
-				ac.cancelReservationLocked()
-			}
+	for _, ac := range u.calls[link.Claim{Name: e.Name, Number: e.RequestSeq}] {
+		proc.Signal(ac.wake)
+		if e.Kind == lockfsm.Granted || e.Kind == lockfsm.Queued { // ApplyEffect counts the claim from now on
+			ac.cancelReservationLocked()
 		}
 	}
 	u.ApplyEffect(g.Index, e)

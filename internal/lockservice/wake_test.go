@@ -28,7 +28,6 @@ func TestEffectWakesOnlyTheCallsOfItsClaim(t *testing.T) {
 		calls = append(calls, ac)
 	}
 	g.handleEffectLocked(&lockfsm.Effect{Kind: lockfsm.Granted, Session: id, RequestSeq: 7, Name: "a"})
-	g.handleEffectLocked(&lockfsm.Effect{Kind: lockfsm.TimerStarted, Timer: lockfsm.AbandonedTimeout, Session: id, RequestSeq: 200})
 	var woken []uint64
 	for _, ac := range calls {
 		if len(ac.wake) > 0 {

@@ -19,9 +19,9 @@ type forwardingService struct {
 	caller *link.Caller
 }
 
-func (s forwardingService) Open(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
-	r, err := s.forward(ctx, forward.RetryAfterFailure, forward.ServiceRequest{Op: forward.OpOpen, Owner: owner, TTL: ttl})
-	return r.Session, r.Lease, err
+// Open refuses the call itself, because a voter of an earlier release would open the session.
+func (s forwardingService) Open(_ context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
+	return "", 0, lockservice.UnnumberedOpenError(owner, ttl)
 }
 
 func (s forwardingService) OpenNumbered(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {

@@ -133,8 +133,8 @@ type ServiceQuery struct {
 
 	Number uint64        `json:"Number"` // the caller's number for the lock request; 0 if it does not number them
 	Age    time.Duration `json:"Age"`    // time since the request reached the forwarding replica
-	// Rejoin marks a resent query that may only attach to a wait or hold that the slot's owner already has. It must not
-	// acquire the lock anew, since the caller may have released the lock meanwhile.
+	// Rejoin marks a query without a number that may only attach to a claim that the slot's owner already has. It must not
+	// acquire the lock anew.
 	Rejoin bool `json:"Rejoin,omitzero"`
 }
 

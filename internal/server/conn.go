@@ -43,7 +43,6 @@ type clientConn struct {
 	renewalQueuedAt time.Duration  // the uptime when a renewal was last queued; used only by the receive goroutine
 	reads           *readState     // nil until the first query; set by the goroutine that handles frames
 	outboxTaken     proc.Broadcast // notified when the writer empties the outbox
-	entryReceived   proc.Broadcast // notified of each entry that the client sends to a slot
 	wg              sync.WaitGroup
 	noticeBuf       []byte     // reusable encoding buffer; used only by the current writer
 	inProcess       bool       // the client runs in the server's process

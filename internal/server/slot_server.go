@@ -9,7 +9,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
 	"github.com/quorumlock/quorumlock/internal/engine/memlog"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/protocol/mux"
@@ -40,9 +39,8 @@ type SlotConfig struct {
 	Renew     func()
 	FullLease time.Duration
 	// ServeForwarded serves a call of the lock service (the HTTP and gRPC API) that another replica has forwarded. It
-	// returns false if that replica should retry at the next owner. alive is notified of each entry that the forwarding
-	// replica sends, which shows that it is still running.
-	ServeForwarded func(ctx context.Context, q *protocol.ServiceQuery, alive *proc.Broadcast) (protocol.ServiceResponse, bool)
+	// returns false if that replica should retry at the next owner.
+	ServeForwarded func(ctx context.Context, q *protocol.ServiceQuery) (protocol.ServiceResponse, bool)
 }
 
 // NewSlot returns the server of a slot, and subscribes it to changes of the slot's state machine.
@@ -194,7 +192,6 @@ func (cc *clientConn) applyAndNotify(apply func() error) error {
 	cc.writing = true
 	cc.srv.Mu.Unlock()
 	err := apply()
-	cc.entryReceived.Notify()
 	if isWriter {
 		cc.drainOutboxRounds(maxInlineDrainRounds)
 	}
@@ -262,7 +259,7 @@ func (sl *Slot) handleBackendQuery(ctx context.Context, cc *clientConn, q protoc
 	case protocol.QuerySlot:
 		return sl.info(), nil
 	case protocol.QueryService:
-		if a, ok := sl.cfg.ServeForwarded(ctx, q.Service, &cc.entryReceived); ok {
+		if a, ok := sl.cfg.ServeForwarded(ctx, q.Service); ok {
 			return a, nil
 		}
 		return nil, errRetryNextOwner

@@ -188,9 +188,8 @@ func (g *Group) withdrawCall(pc *pendingCall) bool {
 	if g.calls.pending[pc.command.Extras.CallID] != pc { // compare pointers: a new incarnation may reuse the number
 		return false
 	}
-	// ForServiceSession wraps a command of a lock-service session, and the other two commands open such a session. Once
-	// sent, they will be applied, and undoAbandonedCall then undoes them.
-	if pc.batch != 0 && (pc.command.Op == wire.ForServiceSession || pc.command.Op == wire.OpenServiceSession || pc.command.Op == wire.OpenNumberedServiceSession) {
+	// These commands open a lock-service session. Once sent, they will be applied, and undoAbandonedCall then undoes them.
+	if pc.batch != 0 && (pc.command.Op == wire.OpenServiceSession || pc.command.Op == wire.OpenNumberedServiceSession) {
 		pc.reply = nil
 		return true
 	}
@@ -227,9 +226,9 @@ func (g *Group) EnqueueUndo(c wire.Command) {
 // EnqueueUndoLocked is like EnqueueUndo. The caller must hold Manager.Mu.
 func (g *Group) EnqueueUndoLocked(c wire.Command) { g.proposer.enqueueUrgent(c) }
 
-// OnAbandoned registers undo, which is called with Manager.Mu held when a command for a lock-service session is applied
-// after its caller has given up. requestSeq is the number of the lock request that the command created, if any.
-func (m *Manager) OnAbandoned(undo func(group int, c *wire.Command, requestSeq uint64)) {
+// OnAbandoned registers undo, which is called with Manager.Mu held when a command that opens a lock-service session is
+// applied after its caller has given up.
+func (m *Manager) OnAbandoned(undo func(group int, open *wire.Command)) {
 	m.undoAbandonedCall = undo
 }
 

@@ -99,7 +99,7 @@ func (g *Group) handleOwnEffectLocked(e *lockfsm.Effect, src effectDetails) {
 	case lockfsm.CallCompleted:
 		callNumber, result := e.RequestSeq, e.N
 		if pc := g.calls.pending[callNumber]; pc != nil && pc.reply == nil { // no reply channel: the caller has given up
-			g.manager.undoAbandonedCall(g.Index, &pc.command, result)
+			g.manager.undoAbandonedCall(g.Index, &pc.command)
 		}
 		g.calls.complete(callNumber, Reply{Cause: e.Cause, Result: result})
 	}

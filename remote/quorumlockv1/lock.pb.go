@@ -1,6 +1,6 @@
 // The lock service of quorumlock, for processes in any language. A handler of package remote serves it as gRPC, as
 // gRPC-Web, and as JSON: POST the request to /quorumlock.v1.LockService/METHOD with the header
-// "Content-Type: application/json". docs/CLIENTS.md shows each call with curl.
+// "Content-Type: application/json". remote/README.md shows each call with curl.
 //
 // Every replica serves every session, and any call may go to any of them.
 
@@ -287,7 +287,7 @@ type OpenSessionRequest struct {
 	// by default), at most 24 hours. 0: that of the replicas, 10 s by default. Instances (Options.Discover) allow at
 	// most 10 s, or 5 election timeouts if that is longer, and shorten the default to that.
 	TtlMs uint32 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
-	// Whether Acquire and Release carry the number of their claim. Set it.
+	// Whether Acquire and Release carry the number of their claim. It must be true, or the call fails with INVALID_ARGUMENT.
 	Numbered      bool `protobuf:"varint,3,opt,name=numbered,proto3" json:"numbered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -350,7 +350,7 @@ type OpenSessionResponse struct {
 	SessionId string `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	// For how long you may rely on the session, from before you sent the request.
 	LeaseMs uint32 `protobuf:"varint,2,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
-	// Whether the session is numbered. A replica of an older version ignores the request for that.
+	// Whether the session is numbered: always true.
 	Numbered      bool `protobuf:"varint,3,opt,name=numbered,proto3" json:"numbered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -505,7 +505,7 @@ func (x *KeepAliveResponse) GetLost() []*LostHold {
 	return nil
 }
 
-// A LostHold is a hold of a numbered session that was forced out.
+// A LostHold is a hold that was forced out.
 type LostHold struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -647,8 +647,7 @@ type AcquireRequest struct {
 	Mode Mode   `protobuf:"varint,3,opt,name=mode,proto3,enum=quorumlock.v1.Mode" json:"mode,omitempty"`
 	// For how long to wait in the queue. 0: do not wait.
 	WaitMs uint32 `protobuf:"varint,4,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
-	// MODE_COUNTED: how many permits there are in all. All callers must say the same. Other modes refuse it, but
-	// without numbers, a limit with no mode means MODE_COUNTED.
+	// MODE_COUNTED: how many permits there are in all. All callers must say the same. Other modes refuse it.
 	Limit uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	// MODE_COUNTED: how many permits to take. 0: one.
 	Permits uint32 `protobuf:"varint,6,opt,name=permits,proto3" json:"permits,omitempty"`
@@ -658,7 +657,7 @@ type AcquireRequest struct {
 	Value string `protobuf:"bytes,8,opt,name=value,proto3" json:"value,omitempty"`
 	// "fast" or "strict", if you want it checked: names that begin with "fast/" are of the fast tier, and all others of the strict one.
 	Tier string `protobuf:"bytes,9,opt,name=tier,proto3" json:"tier,omitempty"`
-	// In a numbered session: the number of the claim, from 1. Calls may arrive out of order, by less than 1,024 numbers.
+	// Required: the number of the claim, from 1. Calls may arrive out of order, by less than 1,024 numbers.
 	Number        uint64 `protobuf:"varint,10,opt,name=number,proto3" json:"number,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -779,7 +778,7 @@ type AcquireResponse struct {
 	Holder string `protobuf:"bytes,5,opt,name=holder,proto3" json:"holder,omitempty"`
 	// If it was not granted: how many wait for the lock.
 	Waiters uint32 `protobuf:"varint,6,opt,name=waiters,proto3" json:"waiters,omitempty"`
-	// If it was not granted, in a numbered session: the claim still waits. Repeat the call with what is left of wait_ms, or release it.
+	// If it was not granted: the claim still waits. Repeat the call with what is left of wait_ms, or release it.
 	Waiting       bool `protobuf:"varint,7,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -868,9 +867,9 @@ type ReleaseRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	SessionId string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// That of the grant, if you want it checked. Without numbers, 0 ends whatever the session has on the name.
+	// That of the grant, if you want it checked.
 	Token uint64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
-	// In a numbered session: that of the Acquire.
+	// Required: that of the Acquire.
 	Number        uint64 `protobuf:"varint,4,opt,name=number,proto3" json:"number,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -138,7 +138,7 @@ func probeReads(p *probe) {
 func probeLockService(p *probe) {
 	const call = "POST /remote/quorumlock.v1.LockService/"
 	p.request(426, "GET /remote/quorumlock.v1.Link")
-	opened := p.request(200, call+`OpenSession {"client":"probe","ttl_ms":300000}`)
+	opened := p.request(200, call+`OpenSession {"client":"probe","ttl_ms":300000,"numbered":true}`)
 	if opened == nil {
 		return
 	}
@@ -148,14 +148,14 @@ func probeLockService(p *probe) {
 	require.NoError(p.t, json.Unmarshal(opened, &session))
 	p.vars["SESSION"] = session.ID
 	p.request(200, call+`KeepAlive {"session_id":"$SESSION"}`)
-	p.request(200, call+`Acquire {"session_id":"$SESSION","name":"hosted","value":"here"}`)
-	p.request(200, call+`Acquire {"session_id":"$SESSION","name":"held"}`)
+	p.request(200, call+`Acquire {"session_id":"$SESSION","name":"hosted","number":1,"value":"here"}`)
+	p.request(200, call+`Acquire {"session_id":"$SESSION","name":"held","number":2}`)
 	p.request(400, call+`Acquire {"session_id":"$SESSION"}`)
 	p.request(200, call+`Describe {"name":"held"}`)
 	p.request(200, call+`List {"prefix":"h"}`)
 	p.request(415, call+`Watch {}`) // a stream has its own content type
 	p.request(200, call+`ClaimTick {"job":"hourly","tick":"1"}`)
-	p.request(200, call+`Release {"session_id":"$SESSION","name":"hosted"}`)
+	p.request(200, call+`Release {"session_id":"$SESSION","name":"hosted","number":1}`)
 	p.request(200, call+`CloseSession {"session_id":"$SESSION"}`)
 }
 

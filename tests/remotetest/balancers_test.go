@@ -127,21 +127,8 @@ func TestBehindBalancer(t *testing.T) {
 
 			t.Run("Go client and Watch", func(t *testing.T) { requireWatchSeesClient(t, front.clientURLs, front.url) })
 			t.Run("gRPC waits", func(t *testing.T) { requireRenewalBesideWaits(t, cluster.Node(1), grpc, 300) })
-			t.Run("hang-up", func(t *testing.T) {
-				_, err := cluster.Node(1).Acquire(soon(t), "job")
-				require.NoError(t, err)
-				ctx, hangUp := context.WithCancel(t.Context())
-				defer hangUp()
-				for _, call := range []caller{json, grpc} {
-					request := &v1.AcquireRequest{SessionId: call.open(t, false), Name: "job", WaitMs: longMs}
-					go func() { _ = call(ctx, "Acquire", request, new(v1.AcquireResponse)) }() // fails at the hang-up
-				}
-				awaitWaiters(soon(t), t, cluster.Node(1), "job", 2)
-				hangUp()
-				awaitWaiters(soon(t), t, cluster.Node(1), "job", 0)
-			})
 			t.Run("two of five fail", func(t *testing.T) {
-				session := json.open(t, true)
+				session := json.open(t)
 				followers, err := cluster.Followers(soon(t))
 				require.NoError(t, err)
 				freezers[followers[0]].frozen.Store(true)

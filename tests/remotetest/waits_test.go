@@ -48,9 +48,9 @@ func serveStreams(t *testing.T, h http.Handler, streams int) *httptest.Server {
 	return server
 }
 
-func (call caller) open(t *testing.T, numbered bool) string {
+func (call caller) open(t *testing.T) string {
 	var session v1.OpenSessionResponse
-	require.NoError(t, call(soon(t), "OpenSession", &v1.OpenSessionRequest{TtlMs: longMs, Numbered: numbered}, &session))
+	require.NoError(t, call(soon(t), "OpenSession", &v1.OpenSessionRequest{TtlMs: longMs, Numbered: true}, &session))
 	return session.SessionId
 }
 
@@ -65,8 +65,8 @@ func awaitWaiters(ctx context.Context, t *testing.T, node *quorumlock.Node, name
 
 // requireRenewalBesideWaits has a holder renew and release through call, while so many others wait through it.
 func requireRenewalBesideWaits(t *testing.T, node *quorumlock.Node, call caller, waits int) {
-	ctx, name, holder, waiter := soon(t), t.Name(), call.open(t, false), call.open(t, true)
-	require.NoError(t, call(ctx, "Acquire", &v1.AcquireRequest{SessionId: holder, Name: name}, new(v1.AcquireResponse)))
+	ctx, name, holder, waiter := soon(t), t.Name(), call.open(t), call.open(t)
+	require.NoError(t, call(ctx, "Acquire", &v1.AcquireRequest{SessionId: holder, Name: name, Number: 1}, new(v1.AcquireResponse)))
 	waiters, waiting := errgroup.WithContext(ctx)
 	grants := make([]v1.AcquireResponse, waits)
 	for i := range waits {
@@ -79,7 +79,7 @@ func requireRenewalBesideWaits(t *testing.T, node *quorumlock.Node, call caller,
 	}
 
 	require.NoError(t, call(ctx, "KeepAlive", &v1.KeepAliveRequest{SessionId: holder}, new(v1.KeepAliveResponse)))
-	require.NoError(t, call(ctx, "Release", &v1.ReleaseRequest{SessionId: holder, Name: name}, new(v1.ReleaseResponse)))
+	require.NoError(t, call(ctx, "Release", &v1.ReleaseRequest{SessionId: holder, Name: name, Number: 1}, new(v1.ReleaseResponse)))
 	require.NoError(t, waiters.Wait())
 	for i := range grants {
 		require.True(t, grants[i].Granted)
@@ -110,7 +110,7 @@ func TestCallThatDrainsItsConnection(t *testing.T) {
 	direct := serveStreams(t, handler, 0).URL
 	proxy, err := remote.NewProxy([]string{direct}, nil)
 	require.NoError(t, err)
-	session := grpcCaller(t, direct).open(t, false)
+	session := grpcCaller(t, direct).open(t)
 	transport := &http.Transport{Protocols: new(http.Protocols)}
 	transport.Protocols.SetUnencryptedHTTP2(true)
 	defer transport.CloseIdleConnections()
@@ -124,7 +124,7 @@ func TestCallThatDrainsItsConnection(t *testing.T) {
 			{connect.WithProtoJSON()}, {connect.WithSendGzip()}, {connect.WithGRPC(), connect.WithSendGzip()}, {connect.WithGRPCWeb()},
 		} {
 			client := quorumlockv1connect.NewLockServiceClient(&http.Client{Transport: transport}, url, options...)
-			grant, err := client.Acquire(soon(t), &v1.AcquireRequest{SessionId: session, Name: "report"})
+			grant, err := client.Acquire(soon(t), &v1.AcquireRequest{SessionId: session, Name: "report", Number: 1})
 			require.NoError(t, err)
 			require.True(t, grant.Granted)
 			_, err = client.Acquire(soon(t), unknown)

@@ -105,9 +105,6 @@ func (k *checker) hostedDue(c *Claim) due {
 	var heard, asked moment // the session's last renewal, and the end of the claim's last Acquire
 	for _, r := range k.requests[c.Life] {
 		heard = max(heard, r.Delivered)
-		if r.Method == "Acquire" && life.Kind == kindUnnumbered { // a waiting call renews the session
-			heard = max(heard, r.Done+(r.Done-r.Delivered)/7)
-		}
 		if r.Method == "Acquire" && r.Claim == c.ID {
 			asked = max(asked, r.Done)
 		}
@@ -171,7 +168,7 @@ func (k *checker) noLossWithoutFault() {
 		if c.fast() && k.kind(c).hosted() { // its next call may go to a replica that has no link to the slot yet
 			since -= k.Plan.greetTime()
 		}
-		if !doubted && !k.waitAteLease(c) && !k.delayAteLease(c) && !k.answerAteLease(c) && !k.excused(c, since, harmless) {
+		if !doubted && !k.delayAteLease(c) && !k.answerAteLease(c) && !k.excused(c, since, harmless) {
 			k.report("%v", c)
 		}
 	}
@@ -234,13 +231,7 @@ func (k *checker) cutOffReplicaSaysSo() {
 // progress: once faults have stopped, every caller gets a free lock, and every lock can be had.
 func (k *checker) progress() {
 	for _, c := range k.Claims {
-		if !c.Probe || c.relied() {
-			continue
-		}
-		// What late copies of its requests took counts for the quota of a session without numbers.
-		burdened := k.Plan.has(quotas) && k.kind(c) == kindUnnumbered &&
-			slices.ContainsFunc(k.Claims, func(other *Claim) bool { return other.Life == c.Life && k.dues[other].at > c.Asked && other != c })
-		if !burdened {
+		if c.Probe && !c.relied() {
 			k.report("%v", c)
 		}
 	}

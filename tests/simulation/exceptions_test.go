@@ -196,12 +196,6 @@ func (k *checker) origin(c *Claim) moment {
 	return c.Asked
 }
 
-// waitAteLease reports whether a grant without a number came after so long a wait that clocks of different rates can leave too
-// little of its lease for a KeepAlive.
-func (k *checker) waitAteLease(c *Claim) bool {
-	return k.kind(c) == kindUnnumbered && k.Plan.has(clockRates) && c.Outcome == lapsed && c.Prolonged < c.Granted-c.TTL
-}
-
 // delayAteLease reports whether the only lease of a hold counts from an Acquire that lay at a frozen replica for so long that no
 // KeepAlive could follow in time. A caller that waits for a lock cannot tell that from the wait.
 func (k *checker) delayAteLease(c *Claim) bool {

@@ -13,6 +13,8 @@ import (
 )
 
 // A hosted caller has one session of the lock service, and keeps the rules of remote/README.md. The world's mutex guards its fields.
+// One without numbers is in the midst of an update. It gets its session and its locks from replicas that act as an earlier release,
+// and keeps and releases them through the present code.
 type hosted struct {
 	*world
 	life     *life
@@ -42,7 +44,10 @@ func (w *world) startHosted(p *process) {
 	s := &hosted{world: w, life: l, ttl: pick(l.dice, w.TTL, w.longestTTL()), renewNow: make(chan struct{}, 1)}
 	l.hosted = s
 	open := map[string]any{"client": l.Name, "ttl_ms": s.ttl.Milliseconds(), "numbered": p.kind == kindNumbered}
-	a := s.repeat(l.dice, call{method: "OpenSession", body: open})
+	a := s.repeat(l.dice, call{method: "OpenSession", body: open, earlier: p.kind == kindUnnumbered})
+	for a.needsNumbers() && pause(l.ctx, w.Election/8) { // an instance without a replica cannot act as an earlier release
+		a = s.repeat(l.dice, call{method: "OpenSession", body: open, earlier: true})
+	}
 	if a.Code != "" {
 		if w.ctx.Err() == nil {
 			w.surprise("%s: OpenSession: %s %s", l.Name, a.Code, a.Message)
@@ -137,6 +142,7 @@ func (s *hosted) call(d dice, c call) answer {
 	switch {
 	case a.Code == "not_found" && c.method != "CloseSession":
 		s.expire()
+	case a.needsNumbers() && s.life.Kind == kindUnnumbered:
 	case a.Code == "internal", a.Code == "invalid_argument", a.Code == "unknown":
 		s.surprise("%s: %s: %s: %s", s.life.Name, c.method, a.Code, a.Message)
 	}
@@ -180,6 +186,9 @@ func (s *hosted) keepAlive(d dice) {
 
 // lock makes one claim, and keeps the hold for a while.
 func (s *hosted) lock(d dice, name string, t Terms, keep time.Duration) {
+	if !s.numbered {
+		t.Wait = 0 // only the code of an earlier release could serve its wait
+	}
 	c := s.newClaim(name, t)
 	if c == nil {
 		return
@@ -190,7 +199,8 @@ func (s *hosted) lock(d dice, name string, t Terms, keep time.Duration) {
 		s.conclude([]*Claim{c.Claim}, refused, fmt.Errorf("%s %s", a.Code, a.Message))
 		s.note(func() { c.TimedOut = a.Code == "" })
 		if certain {
-			s.note(func() { c.Freed, c.Busy = s.now(), c.Wait == 0 })
+			// Without numbers, a try does not wait to learn that a lock which lingers is free.
+			s.note(func() { c.Freed, c.Busy = s.now(), c.Wait == 0 && s.numbered })
 		} else {
 			s.release(d, c, false)
 		}
@@ -252,9 +262,7 @@ func (s *hosted) acquireCall(c *hostedClaim, wait time.Duration) call {
 	case quorumlock.ModeCounted:
 		r.body["mode"], r.body["limit"], r.body["permits"] = "MODE_COUNTED", poolLimit, c.Permits
 	}
-	if s.numbered {
-		wait = min(wait, s.ttl/4)
-	}
+	wait = min(wait, s.ttl/4)
 	r.patience = wait + wait/8 + s.Election
 	return r
 }
@@ -268,9 +276,10 @@ func (s *hosted) acquire(d dice, c *hostedClaim) (a answer, certain bool) {
 	for certain = true; ; {
 		r := s.acquireCall(c, max(end-s.now(), 0))
 		r.patience = min(r.patience, max(giveUp-s.now(), time.Millisecond))
+		r.earlier = !s.numbered && d.chance(.75)
 		a = s.call(d, r)
 		certain = certain && a.copies == 1 && !a.unknown()
-		stale := a.Granted && c.fast() && !s.numbered && s.leaseOf(a) <= s.now()+s.Election // after a long wait: it has to ask again
+		stale := a.Granted && c.fast() && !s.numbered && s.leaseOf(a) <= s.now()+s.Election // after a delay: it has to ask again
 		switch {
 		case !a.unknown() && !a.Waiting && !stale:
 			return a, certain && a.Code == ""

@@ -131,7 +131,7 @@ func (w *world) raiseTokens(ctx context.Context, l *life, d dice) {
 func (w *world) probe() {
 	terms := Terms{Mode: quorumlock.ModeExclusive, Wait: 4*w.TTL + 2*time.Second, Probe: true}
 	d := newDice(w.Seed, "probes")
-	for _, l := range w.living(kindReplica, kindClient, kindIdentity, kindNumbered, kindUnnumbered) {
+	for _, l := range w.living(kindReplica, kindClient, kindIdentity, kindNumbered) { // one without numbers gets no new lock
 		for _, name := range []string{w.Names[0], w.Names[len(w.Names)-1]} {
 			free := sameSlot(name, "probe")
 			pause(w.ctx, d.upTo(time.Millisecond))

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/lockservice"
 )
 
 // A call is one attempt of a caller of the lock service.
@@ -22,6 +24,7 @@ type call struct {
 	to       *process      // nil for any replica
 	avoid    []*process    // replicas that have failed the previous attempts
 	renewal  bool          // a lease runs meanwhile
+	earlier  bool          // the replica serves it as an earlier release would, which accepts requests without numbers
 }
 
 // An answer has the fields of all responses and errors. Code is "silence" if there was none.
@@ -46,6 +49,11 @@ const silence = "silence"
 // unknown reports whether the call may or may not have taken effect.
 func (a *answer) unknown() bool {
 	return slices.Contains([]string{silence, "unavailable", "deadline_exceeded", "canceled"}, a.Code)
+}
+
+// needsNumbers reports whether the call was refused because its session has no numbers.
+func (a *answer) needsNumbers() bool {
+	return a.Code == "invalid_argument" && strings.Contains(a.Message, `"numbered":true}`)
 }
 
 // A route is what befalls one copy of a request.
@@ -168,7 +176,11 @@ func (w *world) deliver(from *life, c call, r route, to *process, gone <-chan st
 		answers <- answer{Code: "unavailable", Message: "connection refused"}
 		return
 	}
-	request := httptest.NewRequestWithContext(ctx, http.MethodPost, "/quorumlock.v1.LockService/"+c.method, bytes.NewReader(body))
+	served := ctx
+	if c.earlier {
+		served = lockservice.ProbeAsEarlierRelease(ctx)
+	}
+	request := httptest.NewRequestWithContext(served, http.MethodPost, "/quorumlock.v1.LockService/"+c.method, bytes.NewReader(body))
 	request.RemoteAddr = from.Process + ":1"
 	request.Header.Set("Content-Type", "application/json")
 	if r.deadline {

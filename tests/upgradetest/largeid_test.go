@@ -80,7 +80,7 @@ func TestClientsSkipLargeIDs(t *testing.T) {
 
 func openHostedSession(url string) error {
 	client := http.Client{Timeout: testenv.Patience}
-	response, err := client.Post(url+"/quorumlock.v1.LockService/OpenSession", "application/json", strings.NewReader(`{"client":"test","ttl_ms":600000}`))
+	response, err := client.Post(url+"/quorumlock.v1.LockService/OpenSession", "application/json", strings.NewReader(`{"client":"test","ttl_ms":600000,"numbered":true}`))
 	if err != nil {
 		return err
 	}

@@ -83,7 +83,7 @@ func TestTimeOfAClientSpoilsNoRead(t *testing.T) {
 func TestHostedSessionIsOneInASlot(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		ctx, from := simtest.Soon(t), func(host string) link.Hosting {
-			return link.HostSessions(l.Nodes[1], &link.Caller{Host: host, MaxClients: 10})
+			return simtest.ServiceCaller(l.Nodes[1], &link.Caller{Host: host, MaxClients: 10})
 		}
 		id, _, err := from("a").Open(ctx, "worker.py", 10*time.Second)
 		require.NoError(t, err)

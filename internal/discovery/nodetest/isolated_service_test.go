@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -19,7 +19,7 @@ func TestIsolatedOnlyVoterGrantsNothingToAWaitingCall(t *testing.T) {
 		d, ctx := testcluster.New(t, testcluster.Discover(2)).Up(), testenv.Within(t, time.Hour)
 		time.Sleep(30 * time.Second) // no cache explains a list that lacks the voter
 		cut := d.Voters()[0]
-		other, service := d.Except(cut)[0], link.HostSessions(cut.Node, remoteCaller())
+		other, service := d.Except(cut)[0], simtest.ServiceCaller(cut.Node, remoteCaller())
 		cut.Hold("name")
 		id, _, err := service.Open(ctx, "python", 0)
 		require.NoError(t, err)

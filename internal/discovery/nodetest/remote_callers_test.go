@@ -54,7 +54,7 @@ func TestRemoteLeasesEndBeforeTheNextClusterGrants(t *testing.T) {
 				d, ctx, limit := testcluster.New(t, testcluster.Discover(0)), testenv.Within(t, time.Hour), c.limit
 				d.Configure = func(o *quorumlock.Options) { o.SessionTTL, o.ElectionTimeout = c.ttl, c.election }
 				in, rule := d.Grow(3).Running()[0], "must be at most "+limit.String()
-				service := link.HostSessions(in.Node, remoteCaller())
+				service := simtest.ServiceCaller(in.Node, remoteCaller())
 				client, err := connect(in, quorumlock.Options{SessionTTL: limit})
 				require.NoError(t, err)
 

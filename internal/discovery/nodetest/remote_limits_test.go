@@ -17,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/testing/simnet"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -124,7 +125,7 @@ func TestServiceLeaseEndsInTimeWhileSessionTTLRises(t *testing.T) {
 		voters := d.Voters()
 		require.NotContains(t, voters, survivor)
 		time.Sleep(time.Minute)
-		service := link.HostSessions(voters[0].Node, remoteCaller())
+		service := simtest.ServiceCaller(voters[0].Node, remoteCaller())
 		id, _, err := service.Open(ctx, "python", 0)
 		require.NoError(t, err)
 		sent := time.Now()
@@ -146,7 +147,7 @@ func TestServiceSessionOpensWithAFractionalElectionTimeout(t *testing.T) {
 			o.ElectionTimeout = 7 * time.Second / 3
 			o.SessionTTL = 5 * o.ElectionTimeout
 		}
-		service := link.HostSessions(d.Grow(1).Running()[0].Node, remoteCaller())
+		service := simtest.ServiceCaller(d.Grow(1).Running()[0].Node, remoteCaller())
 		for _, ttl := range []time.Duration{0, 11666 * time.Millisecond} {
 			_, _, err := service.Open(ctx, "python", ttl)
 			require.NoError(t, err, ttl)

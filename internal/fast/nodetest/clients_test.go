@@ -9,7 +9,6 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/fast"
-	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
@@ -62,26 +61,6 @@ func TestClientsKeepToTheirSlot(t *testing.T) {
 			require.Contains(t, []string{"fast/job", shard.SlotName(shard.SlotOf("fast/job"))}, info.Name)
 		}
 		require.NoError(t, h.Release(ctx))
-	})
-}
-
-func TestUnnumberedAcquireAsksASlotOnce(t *testing.T) {
-	simtest.RunService(t, 1, func(s *simtest.Service) {
-		const name = "fast/job"
-		h, id := s.Hold(name), s.Session("worker", false)
-		via, _ := s.Bystander(name)
-		zombie, _ := s.Aside(via, id, name, 0, time.Minute)
-		simtest.Elapse(time.Second)
-		require.Equal(s.T, []string{"owner-1", "worker"}, s.Claims(name))
-		fast.ProbeBreakSlotLink(probe.Parts(s.Nodes[via]).FastTier, shard.SlotOf(name))
-		s.Cut(via)
-		simtest.Elapse(time.Millisecond)
-		require.NoError(s.T, h.Release(s.Ctx))
-		require.NoError(s.T, s.At(1).Release(s.Ctx, id, name, s.Grant(id, name, 0).Token))
-		require.Empty(s.T, s.Claims(name))
-		s.Heal()
-		require.ErrorIs(s.T, (<-zombie).Err, lockservice.ErrPossibleDuplicate)
-		require.Empty(s.T, s.Claims(name))
 	})
 }
 

@@ -221,7 +221,7 @@ func TestListsOfBothTiers(t *testing.T) {
 				require.ErrorIs(t, err, quorumlock.ErrDenied, prefix)
 			}
 		}
-		page, err := link.HostSessions(l.Nodes[2], &link.Caller{MaxClients: 1000}).Page(ctx, "", "fast/a")
+		page, err := simtest.ServiceCaller(l.Nodes[2], &link.Caller{MaxClients: 1000}).Page(ctx, "", "fast/a")
 		require.NoError(t, err)
 		seen = nil
 		for _, info := range page.([]quorumlock.LockInfo) {
@@ -234,8 +234,10 @@ func TestListsOfBothTiers(t *testing.T) {
 // Each call of a hosted session goes to another replica, and its lease is no longer than the owner of the slot can promise.
 func TestFastTierOfHostedSessions(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		ctx, at := simtest.Soon(t), func(id uint64) link.Hosting { return link.HostSessions(l.Nodes[id], &link.Caller{MaxClients: 1000}) }
-		id, _, err := at(1).Open(ctx, "worker.py", 10*time.Second)
+		ctx, at := simtest.Soon(t), func(id uint64) link.Hosting {
+			return simtest.ServiceCaller(l.Nodes[id], &link.Caller{MaxClients: 1000})
+		}
+		id, _, err := at(1).Open(ctx, "worker.py", time.Minute)
 		require.NoError(t, err)
 		other, _, err := at(4).Open(ctx, "other", 10*time.Second)
 		require.NoError(t, err)
@@ -277,7 +279,7 @@ func TestFastTierOfHostedSessions(t *testing.T) {
 		_, err = at(2).Acquire(ctx, other, "fast/job", 0, simtest.Plain)
 		require.ErrorIs(t, err, quorumlock.ErrSessionExpired)
 
-		few := link.HostSessions(l.Nodes[3], &link.Caller{Name: "payouts", MaxClients: 1000, Quotas: []quorumlock.Quota{{Prefix: "fast/few/", Holds: 3}}})
+		few := simtest.ServiceCaller(l.Nodes[3], &link.Caller{Name: "payouts", MaxClients: 1000, Quotas: []quorumlock.Quota{{Prefix: "fast/few/", Holds: 3}}})
 		guest, _, err := few.Open(ctx, "guest", 10*time.Second)
 		require.NoError(t, err)
 		got := 0

@@ -143,32 +143,31 @@ func TestNumberedHolderIsToldOfAForcedRelease(t *testing.T) {
 
 func TestNumbersMustFitTheSession(t *testing.T) {
 	inBothTiers(t, func(s *simtest.Service, name string) {
-		for number, numbered := range []bool{true, false} {
-			id, c := s.Session("worker", numbered), link.Claim{Name: name, Number: uint64(number)}
+		for number, request := range []string{`{"session_id":"...","name":"` + name + `","number":1}`, numberedOpen} {
+			id, c := s.Session("worker", number == 0), link.Claim{Name: name, Number: uint64(number)}
 			_, err := s.At(2).AcquireClaim(s.Ctx, id, c, 0, simtest.Plain)
 			require.ErrorIs(s.T, err, quorumlock.ErrInvalid)
-			require.ErrorContains(s.T, err, "number")
-			require.ErrorIs(s.T, s.At(2).ReleaseClaim(s.Ctx, id, c, 0), quorumlock.ErrInvalid)
+			require.ErrorContains(s.T, err, request)
+			require.Equal(s.T, err, s.At(2).ReleaseClaim(s.Ctx, id, c, 0))
+			require.Empty(s.T, s.Claims(name))
 		}
 	})
 }
 
 func TestEndOfAProxySessionIsNotThatOfTheSession(t *testing.T) {
-	for number, want := range []error{quorumlock.ErrNoQuorum, link.ErrClaimEnded} {
-		simtest.RunService(t, 2, func(s *simtest.Service) {
-			const name = "fast/job"
-			t, id := s.T, s.Session("worker", number != 0)
-			s.Hold(name)
-			answer, _ := s.Aside(2, id, name, uint64(number), time.Hour)
-			info, err := s.Nodes[1].Describe(s.Ctx, name)
-			require.NoError(t, err)
-			require.NoError(t, s.Nodes[1].Admin().ForceClose(s.Ctx, info.Waiters[0].Session, quorumlock.Audit{By: "operator", Reason: "test"}))
-			require.ErrorIs(t, (<-answer).Err, want)
+	simtest.RunService(t, 2, func(s *simtest.Service) {
+		const name = "fast/job"
+		t, id := s.T, s.Session("worker", true)
+		s.Hold(name)
+		answer, _ := s.Aside(2, id, name, 1, time.Hour)
+		info, err := s.Nodes[1].Describe(s.Ctx, name)
+		require.NoError(t, err)
+		require.NoError(t, s.Nodes[1].Admin().ForceClose(s.Ctx, info.Waiters[0].Session, quorumlock.Audit{By: "operator", Reason: "test"}))
+		require.ErrorIs(t, (<-answer).Err, link.ErrClaimEnded)
 
-			answer, _ = s.Aside(2, id, name, uint64(2*number), time.Hour)
-			require.Empty(t, answer)
-			require.NoError(t, s.At(3).Close(s.Ctx, id))
-			require.ErrorIs(t, (<-answer).Err, quorumlock.ErrSessionExpired)
-		})
-	}
+		answer, _ = s.Aside(2, id, name, 2, time.Hour)
+		require.Empty(t, answer)
+		require.NoError(t, s.At(3).Close(s.Ctx, id))
+		require.ErrorIs(t, (<-answer).Err, quorumlock.ErrSessionExpired)
+	})
 }

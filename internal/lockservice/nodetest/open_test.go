@@ -25,7 +25,7 @@ func TestDelayedOpenSessionCanBeRetried(t *testing.T) {
 		"the second group has forgotten a later session": func(s *simtest.Service, replica uint64, open func()) {
 			s.Alter(func() { s.Replicas[replica].Paused = true })
 			open()
-			_, _, err := s.At(s.Leader).Open(s.Ctx, "later", ttl/4)
+			_, _, err := s.At(s.Leader).OpenNumbered(s.Ctx, "later", ttl/4)
 			require.NoError(s.T, err)
 			simtest.Elapse(ttl / 2)
 			s.Pause(replica, false)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -126,8 +125,8 @@ func TestHostedWaitOutlivesItsReplica(t *testing.T) {
 	})
 }
 
-// A caller that goes away leaves nothing, wherever its call was.
-func TestHostedCallerThatIsGoneLeavesNothing(t *testing.T) {
+// A caller that hangs up and releases its claim leaves nothing, wherever its call was.
+func TestHostedCallerThatGivesUpLeavesNothing(t *testing.T) {
 	simtest.RunHosting(t, 1, func(t *testing.T, s *simtest.Sim, at func(uint64) link.Hosting) {
 		ctx := simtest.Soon(t)
 		id, _, err := at(1).Open(ctx, "", 10*time.Second)
@@ -137,8 +136,8 @@ func TestHostedCallerThatIsGoneLeavesNothing(t *testing.T) {
 			short, cancel := context.WithTimeout(ctx, time.Duration(after)*time.Millisecond)
 			_, err := at(uint64(1+after%5)).Acquire(short, id, "a", time.Minute, simtest.Plain)
 			cancel()
-			if err == nil {
-				require.NoError(t, at(1).Release(ctx, id, "a", 0))
+			if released := at(1).Release(ctx, id, "a", 0); err == nil {
+				require.NoError(t, released)
 			}
 			simtest.Elapse(200 * time.Millisecond)
 			info, err := at(2).(simtest.HostingAt).Node.Describe(ctx, "a")
@@ -252,51 +251,11 @@ func TestHostedSessionThatNobodyWaitsForIsClosed(t *testing.T) {
 	})
 }
 
-// A call whose wait was taken back finds the hold that another call has asked for. If it tells its caller of that, the other
-// one may not take it back.
-func TestHostedCallFindsTheHoldOfAnother(t *testing.T) {
-	simtest.RunHosting(t, 1, func(t *testing.T, s *simtest.Sim, at func(id uint64) link.Hosting) {
-		ctx := simtest.Soon(t)
-		id, _, err := at(1).Open(ctx, "worker", 10*time.Second)
-		require.NoError(t, err)
-		other, _, err := at(1).Open(ctx, "other", 10*time.Second)
-		require.NoError(t, err)
-		_, err = at(1).Acquire(ctx, other, "job", 0, simtest.Plain)
-		require.NoError(t, err)
-		ask := func(replica uint64) (answer chan error, leave func()) {
-			call, cancel := context.WithCancel(ctx)
-			answer = make(chan error, 1)
-			go func() {
-				_, err := at(replica).Acquire(call, id, "job", time.Minute, simtest.Plain)
-				answer <- err
-			}()
-			synctest.Wait()
-			return answer, func() { cancel(); synctest.Wait() }
-		}
-		_, leave := ask(2)
-		granted, _ := ask(3)
-		s.Pause(3, true)
-		leave() // which ends the wait of both
-		require.NoError(t, at(1).Release(ctx, other, "job", 0))
-		s.Pause(4, true)
-		_, leave = ask(4) // a late copy of the request
-		s.CatchUp(3)
-		require.NoError(t, <-granted)
-		leave()
-		s.Pause(4, false)
-		synctest.Wait()
-		_, err = at(1).Acquire(ctx, other, "job", 0, simtest.Plain)
-		require.ErrorIs(t, err, quorumlock.ErrHeld, "the lock has two holders")
-		require.NoError(t, at(1).Close(ctx, id))
-		require.NoError(t, at(1).Close(ctx, other))
-	})
-}
-
 // A new cluster is ready a moment before its feature level rises. The first call waits for that.
 func TestHostedSessionOfANewCluster(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		require.Less(t, nodes[1].Status().Level, protocol.LevelForClients)
-		_, _, err := link.HostSessions(nodes[1], &link.Caller{MaxClients: 1000}).Open(simtest.Soon(t), "worker", 0)
+		_, _, err := simtest.ServiceCaller(nodes[1], &link.Caller{MaxClients: 1000}).Open(simtest.Soon(t), "worker", 0)
 		require.NoError(t, err)
 	})
 }

@@ -9,11 +9,94 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
-	"github.com/quorumlock/quorumlock/sessions"
 )
+
+// numberedOpen is the request that a refusal shows for the sessions of these tests.
+const numberedOpen = `OpenSession with {"client":"worker","ttl_ms":10000,"numbered":true}`
+
+// requireNoNewClaim asks for a name that the session does not hold.
+func requireNoNewClaim(s *simtest.Service, id, name string) {
+	s.T.Helper()
+	for replica := range s.Nodes { // one owns the slot of a fast name, and the others forward
+		_, err := s.At(replica).Acquire(s.Ctx, id, name, time.Minute, simtest.Plain)
+		require.ErrorIs(s.T, err, quorumlock.ErrInvalid)
+		require.ErrorContains(s.T, err, numberedOpen)
+	}
+}
+
+func TestUnnumberedSessionIsRefused(t *testing.T) {
+	simtest.RunService(t, 1, func(s *simtest.Service) {
+		_, _, err := s.At(1).Open(s.Ctx, "worker", simtest.ServiceTTL)
+		require.ErrorIs(s.T, err, quorumlock.ErrInvalid)
+		require.ErrorContains(s.T, err, numberedOpen)
+		live, err := s.Nodes[1].Sessions(s.Ctx)
+		require.NoError(s.T, err)
+		require.Empty(s.T, live)
+	})
+}
+
+func TestUnnumberedSessionKeepsItsLockButGetsNoOther(t *testing.T) {
+	inBothTiers(t, func(s *simtest.Service, name string) {
+		t, id := s.T, s.Session("worker", false)
+		token := s.Grant(id, name, 0).Token
+		for i := range uint64(15) { // for longer than the TTL, at each replica
+			simtest.Elapse(time.Second)
+			_, _, err := s.At(1+i%5).Renew(s.Ctx, id)
+			require.NoError(t, err)
+			g, err := s.At(1+i%5).Acquire(s.Ctx, id, name, time.Minute, simtest.Plain)
+			require.NoError(t, err)
+			require.Equal(t, token, g.Token)
+			require.Greater(t, g.Lease, time.Second)
+		}
+		require.NoError(t, s.At(2).Release(s.Ctx, id, name, 0))
+		requireNoNewClaim(s, id, name) // so there is no later hold that a copy of the Release could end
+		require.Empty(t, s.Claims(name))
+		require.NoError(t, s.At(3).Close(s.Ctx, id))
+	})
+}
+
+// The replica that has made a claim stops responding, and the caller repeats its Acquire at another.
+func TestUnnumberedRepeatReportsAGrantAndEndsAWait(t *testing.T) {
+	for _, granted := range []bool{false, true} {
+		simtest.RunService(t, 1, func(s *simtest.Service) {
+			h, id := s.Hold("job"), s.Session("worker", false)
+			s.Pause(2, true)
+			ctx, hangUp := context.WithTimeout(lockservice.ProbeAsEarlierRelease(s.Ctx), 100*time.Millisecond)
+			defer hangUp()
+			_, err := s.At(2).Acquire(ctx, id, "job", time.Minute, simtest.Plain)
+			require.ErrorIs(s.T, err, context.DeadlineExceeded)
+			require.Equal(s.T, []string{"owner-1", "worker"}, s.Claims("job"))
+			if granted {
+				require.NoError(s.T, h.Release(s.Ctx))
+			}
+			g, err := s.At(3).Acquire(s.Ctx, id, "job", time.Minute, simtest.Plain)
+			if granted {
+				require.NoError(s.T, err)
+				require.Greater(s.T, g.Token, h.Token())
+			} else {
+				require.ErrorContains(s.T, err, numberedOpen)
+				require.Equal(s.T, []string{"owner-1"}, s.Claims("job"))
+			}
+			s.Pause(2, false)
+		})
+	}
+}
+
+// A replica that lags must not tell the caller that it lacks a hold which another replica has just reported.
+func TestUnnumberedRepeatAtAReplicaThatLags(t *testing.T) {
+	simtest.RunService(t, 1, func(s *simtest.Service) {
+		id := s.Session("worker", false)
+		s.Pause(2, true)
+		token := s.Grant(id, "job", 0).Token
+		answer, _ := s.Aside(2, id, "job", 0, 0)
+		s.Pause(2, false)
+		g := <-answer
+		require.NoError(s.T, g.Err)
+		require.Equal(s.T, token, g.Token)
+	})
+}
 
 // A replica that was cut off has the first copy of a release, which its caller has repeated elsewhere.
 func TestUnnumberedReleaseFixesItsHoldOnArrival(t *testing.T) {
@@ -49,92 +132,21 @@ func TestUnnumberedReleaseOfACallerThatHasGoneIsNotBegun(t *testing.T) {
 	})
 }
 
-func TestUnnumberedAcquireAsksOnce(t *testing.T) {
-	for _, bySnapshot := range []bool{false, true} {
-		simtest.RunService(t, 1, func(s *simtest.Service) {
-			h, id := s.Hold("job"), s.Session("worker", false)
-			s.Pause(2, bySnapshot)
-			zombie, _ := s.Aside(2, id, "job", 0, time.Minute)
-			s.Pause(2, true)
-			require.NoError(s.T, h.Release(s.Ctx))
-			token := s.Grant(id, "job", 0).Token
-			require.NoError(s.T, s.At(1).Release(s.Ctx, id, "job", token))
-			if bySnapshot {
-				s.CatchUp(2)
-			}
-			s.Heal()
-			if late := <-zombie; late.Err == nil && !bySnapshot { // it has looked between the entries of the grant and the release
-				require.Equal(s.T, token, late.Token)
-			} else {
-				require.ErrorIs(s.T, late.Err, quorumlock.ErrHeld)
-			}
-			require.Empty(s.T, s.Claims("job"))
-		})
-	}
-}
-
-func TestUnnumberedWaitKeepsItsPlace(t *testing.T) {
-	for kind, repeat := range map[string]func(s *simtest.Service, hangUp, again func()){
-		"a proxy cuts it": func(_ *simtest.Service, hangUp, again func()) {
-			hangUp()
-			simtest.Elapse(abandonedGraceAtMost / 2)
-			again()
-		},
-		"its cancel comes late": func(_ *simtest.Service, hangUp, again func()) { again(); hangUp() },
-		"its time ends":         func(_ *simtest.Service, _, again func()) { again() },
-	} {
-		t.Run(kind, func(t *testing.T) {
-			inBothTiers(t, func(s *simtest.Service, name string) {
-				id := s.Session("worker", false)
-				s.Hold(name)
-				_, hangUp := s.Aside(2, id, name, 0, 2*time.Second)
-				go func() { _, _ = s.Nodes[3].Acquire(s.Ctx, name) }()
-				simtest.Elapse(10 * time.Millisecond)
-				repeat(s, hangUp, func() { s.Aside(4, id, name, 0, time.Minute) })
-				simtest.Elapse(5 * time.Second)
-				require.Equal(s.T, []string{"owner-1", "worker", "owner-3"}, s.Claims(name))
-			})
-		})
-	}
-}
-
-// A late copy of a request takes the wait over, and its caller has gone. The call that still waits takes it back.
-func TestUnnumberedCallRejoinsAnAbandonedWait(t *testing.T) {
-	inBothTiers(t, func(s *simtest.Service, name string) {
-		h, id := s.Hold(name), s.Session("worker", false)
-		answer, _ := s.Aside(2, id, name, 0, time.Minute)
-		_, hangUp := s.Aside(3, id, name, 0, time.Minute)
-		hangUp()
-		simtest.Elapse(2 * abandonedGraceAtMost)
-		require.NoError(s.T, h.Release(s.Ctx))
-		require.NoError(s.T, (<-answer).Err)
-		simtest.Elapse(2 * abandonedGraceAtMost)
-		require.Equal(s.T, []string{"worker"}, s.Claims(name))
-	})
-}
-
-func TestUnnumberedGrantToAnAbandonedWaitIsGivenBack(t *testing.T) {
-	inBothTiers(t, func(s *simtest.Service, name string) {
-		h, id := s.Hold(name), s.Session("worker", false)
-		_, hangUp := s.Aside(2, id, name, 0, time.Minute)
-		hangUp()
-		require.NoError(s.T, h.Release(s.Ctx))
-		simtest.Elapse(abandonedGraceAtMost * 3 / 2)
-		require.Empty(s.T, s.Claims(name))
-	})
-}
-
 func TestUnnumberedHolderIsToldOfAForcedRelease(t *testing.T) {
 	simtest.RunService(t, 2, func(s *simtest.Service) {
 		t, id := s.T, s.Session("worker", false)
+		kept := []string{simtest.NameIn(s.Nodes[1], 0, "kept"), simtest.NameIn(s.Nodes[1], 1, "kept")}
+		for _, name := range kept {
+			s.Grant(id, name, 0)
+		}
 		g := s.Grant(id, "leader", 0)
 		s.Force("leader", g.Token)
 		told := func() {
 			_, err := s.At(2).KeepAlive(s.Ctx, id)
 			require.ErrorIs(t, err, quorumlock.ErrNotHeld)
 			require.ErrorContains(t, err, `"leader"`)
-			for i := range 2 { // its lease would speak for the lost lock too
-				_, err = s.At(3).Acquire(s.Ctx, id, simtest.NameIn(s.Nodes[1], i, "other"), 0, simtest.Plain)
+			for _, name := range kept { // its lease would speak for the lost lock too
+				_, err = s.At(3).Acquire(s.Ctx, id, name, 0, simtest.Plain)
 				require.ErrorIs(t, err, quorumlock.ErrNotHeld)
 			}
 		}
@@ -144,61 +156,5 @@ func TestUnnumberedHolderIsToldOfAForcedRelease(t *testing.T) {
 		require.ErrorIs(t, s.At(4).Release(s.Ctx, id, "leader", g.Token), quorumlock.ErrNotHeld)
 		_, err := s.At(2).KeepAlive(s.Ctx, id)
 		require.NoError(t, err)
-	})
-}
-
-// The lease is not over on arrival, unless a dead caller would keep its locks for more than two TTLs. It always ends before the
-// next grant on a clock that is slower by an eighth.
-func TestUnnumberedLeaseAfterALongWait(t *testing.T) {
-	waits := []time.Duration{time.Second, 2 * simtest.ServiceTTL, 8 * simtest.ServiceTTL, 10 * simtest.ServiceTTL, 60 * simtest.ServiceTTL}
-	for _, wait := range waits[:testenv.Sized(t, len(waits), 2)] {
-		simtest.RunService(t, 2, func(s *simtest.Service) {
-			other := simtest.NameIn(s.Nodes[1], 1-shard.GroupOf("job", 2), "other")
-			h, id := s.Hold("job"), s.Session("worker", false)
-			s.Grant(id, other, 0)
-			sent := time.Now()
-			answer, _ := s.Aside(2, id, "job", 0, time.Hour)
-			simtest.Elapse(wait)
-			require.NoError(s.T, h.Release(s.Ctx))
-			g := <-answer
-			require.NoError(s.T, g.Err)
-			left := time.Until(sent.Add(g.Lease))
-			require.Equal(s.T, wait <= 8*simtest.ServiceTTL, left >= sessions.Trust(simtest.ServiceTTL)/2, "%v after %v", left, wait)
-			require.Equal(s.T, wait <= 11*simtest.ServiceTTL, left > 0)
-			s.Hold(other)
-			require.GreaterOrEqual(s.T, time.Since(sent), g.Lease*8/7)
-			s.Hold("job")
-			require.LessOrEqual(s.T, time.Since(sent), wait+2*simtest.ServiceTTL)
-		})
-	}
-}
-
-func TestUnnumberedRequestOnOtherTermsReplacesAnAbandonedWait(t *testing.T) {
-	simtest.RunService(t, 1, func(s *simtest.Service) {
-		id := s.Session("worker", false)
-		s.Grant(s.Session("reader", false), "job", 0, quorumlock.Shared())
-		_, hangUp := s.Aside(2, id, "job", 0, time.Minute)
-		hangUp()
-		simtest.Elapse(500 * time.Millisecond)
-		_, err := s.At(2).Acquire(s.Ctx, id, "job", 0, []quorumlock.AcquireOption{quorumlock.Shared()})
-		require.NoError(s.T, err)
-	})
-}
-
-func TestUnnumberedCallerThatWasRefusedIsNotGrantedLater(t *testing.T) {
-	simtest.RunService(t, 1, func(s *simtest.Service) {
-		h, id := s.Hold("job"), s.Session("worker", false)
-		heard, _ := s.Aside(2, id, "job", 0, 2*time.Second)
-		s.Aside(3, id, "job", 0, 2*time.Second) // the first copy, late
-		require.NoError(s.T, s.Nodes[3].Close())
-		require.ErrorIs(s.T, (<-heard).Err, quorumlock.ErrHeld)
-		simtest.Elapse(time.Second)
-		require.NoError(s.T, h.Release(s.Ctx))
-		for range 20 {
-			simtest.Elapse(2 * time.Second)
-			_, err := s.At(1).KeepAlive(s.Ctx, id)
-			require.NoError(s.T, err)
-		}
-		require.Empty(s.T, s.Claims("job"))
 	})
 }

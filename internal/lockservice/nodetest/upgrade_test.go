@@ -46,34 +46,20 @@ func TestFastLocksFromBeforeAnUpgradeAreFreeAfterARestart(t *testing.T) {
 	})
 }
 
-func TestHostedWaitOutlastsALateCancelBeforeAnUpgrade(t *testing.T) {
-	atLevel8(t, func(s *simtest.Service, _ func()) {
-		id := s.Session("worker", false)
-		s.Hold("job")
-		_, hangUp := s.Aside(2, id, "job", 0, time.Minute)
-		repeat, _ := s.Aside(3, id, "job", 0, time.Minute)
-		hangUp()
-		simtest.Elapse(time.Second)
-		require.Empty(s.T, repeat, "it was to wait for a minute")
-	})
-}
-
-func TestHostedWaitsOutlastAnUpgrade(t *testing.T) {
+// A log of level 8 has no command that only finds a claim, and a slot keeps that level after the upgrade.
+func TestUnnumberedHoldsOutlastAnUpgrade(t *testing.T) {
 	for _, name := range []string{"job", "fast/job"} {
 		atLevel8(t, func(s *simtest.Service, upgrade func()) {
-			h, id := s.Hold(name), s.Session("worker", false)
-			answer, _ := s.Aside(2, id, name, 0, time.Minute)
-			upgrade()
-			s.Pause(4, true)
-			for range 10 {
-				simtest.Elapse(2 * time.Second)
-				_, err := s.At(1).KeepAlive(s.Ctx, id)
+			id := s.Session("worker", false)
+			token := s.Grant(id, name, 0).Token
+			for _, step := range []func(){upgrade, func() { require.NoError(s.T, s.At(3).Release(s.Ctx, id, name, token)) }} {
+				g, err := s.At(2).Acquire(s.Ctx, id, name, 0, simtest.Plain)
 				require.NoError(s.T, err)
-				s.CatchUp(4)
+				require.Equal(s.T, token, g.Token)
+				step()
 			}
-			require.NoError(s.T, h.Release(s.Ctx))
-			require.NoError(s.T, (<-answer).Err)
-			require.Equal(s.T, []string{"worker"}, s.Claims(name))
+			requireNoNewClaim(s, id, name)
+			require.Empty(s.T, s.Claims(name))
 		})
 	}
 }

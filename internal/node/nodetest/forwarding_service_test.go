@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -30,6 +31,8 @@ func TestInstanceWithoutAReplicaServesTheLockService(t *testing.T) {
 		checkForwardedClaims(t, in, "strict/")
 		checkForwardedClaims(t, in, quorumlock.FastPrefix)
 		checkForwardedCaller(t, in, c.Voters()[0])
+		_, _, err := link.HostNumbered(in.Node, &link.Caller{MaxClients: 10}).Open(t.Context(), "python", 0)
+		require.ErrorContains(t, err, `{"client":"python","numbered":true}`)
 		checkForwardedWaits(t, in)
 	})
 }
@@ -83,7 +86,7 @@ func checkForwardedCaller(t *testing.T, in, voter *testcluster.Node) {
 	ctx := testenv.Within(t, time.Minute)
 	for _, caller := range []link.Caller{{Host: "a"}, {Host: "b"}, {Host: "b", Name: "\xff"}} { // three tenants
 		caller.MaxClients, caller.Quotas = 10, []quorumlock.Quota{{Rate: 0.01, Burst: 1}}
-		service := link.HostNumbered(in.Node, &caller)
+		service := simtest.ServiceCaller(in.Node, &caller)
 		id, _, err := service.Open(ctx, "", 0)
 		require.NoError(t, err)
 		_, err = service.Acquire(ctx, id, "first", 0, with())
@@ -99,7 +102,7 @@ func checkForwardedCaller(t *testing.T, in, voter *testcluster.Node) {
 }
 
 func checkForwardedWaits(t *testing.T, in *testcluster.Node) {
-	ctx, service := testenv.Within(t, 5*time.Minute), link.HostNumbered(in.Node, &link.Caller{MaxClients: 10})
+	ctx, service := testenv.Within(t, 5*time.Minute), simtest.ServiceCaller(in.Node, &link.Caller{MaxClients: 10})
 	hold := in.Hold("name")
 	awaitWaiters := func(n int) {
 		testenv.Eventually(t, "the queue has its length", func() bool {
@@ -112,6 +115,7 @@ func checkForwardedWaits(t *testing.T, in *testcluster.Node) {
 	_, err = service.Acquire(testenv.Within(t, time.Second), id, "name", time.Hour, with())
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.NotErrorIs(t, err, quorumlock.ErrNoQuorum)
+	require.NoError(t, service.Release(ctx, id, "name", 0))
 	awaitWaiters(0)
 
 	granted := make(chan error, 1)
@@ -137,19 +141,19 @@ func TestLeaseOfARepeatedAcquireCountsFromItsFirstAttempt(t *testing.T) {
 		voters := c.Voters()
 		in := c.Except(voters...)[0]
 		ctx, service := testenv.Within(t, time.Minute), link.HostNumbered(in.Node, &link.Caller{MaxClients: 10})
-		id, _, err := service.Open(ctx, "", 0)
+		id, _, err := service.OpenNumbered(ctx, "", 0)
 		require.NoError(t, err)
 		serving := voters[slices.IndexFunc(voters, func(n *testcluster.Node) bool { return n.Stats().Hosted == 1 })]
 		blocker := c.Except(in, serving)[0].Hold("x")
 		var faults sync.WaitGroup
 		defer faults.Wait()
 		faults.Go(func() {
-			<-time.After(12 * time.Second)
+			<-time.After(2 * time.Second)
 			c.Crash(serving)
 			assert.NoError(t, blocker.Release(ctx))
 		})
 		start := time.Now()
-		grant, err := service.Acquire(ctx, id, "x", time.Minute, with())
+		grant, err := service.AcquireClaim(ctx, id, link.Claim{Name: "x", Number: 1}, time.Minute, with())
 		require.NoError(t, err)
 		left := grant.Lease - time.Since(start)
 		require.Positive(t, left)

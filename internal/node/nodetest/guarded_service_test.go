@@ -19,10 +19,6 @@ import (
 type leaseCall func(ctx context.Context, s link.NumberedHosting, session string) (time.Duration, error)
 
 var leaseCalls = map[string]leaseCall{
-	"Open": func(ctx context.Context, s link.NumberedHosting, _ string) (time.Duration, error) {
-		_, lease, err := s.Open(ctx, "other", 0)
-		return lease, err
-	},
 	"OpenNumbered": func(ctx context.Context, s link.NumberedHosting, _ string) (time.Duration, error) {
 		_, lease, err := s.OpenNumbered(ctx, "other", 0)
 		return lease, err

@@ -178,12 +178,6 @@ func (v View) Abandoned(id sessions.ID, seq uint64) bool {
 	return ct.Abandoned
 }
 
-// TimeoutName returns the lock name of a lock-service client's claim if the claim has a running timeout, or "".
-func (v View) TimeoutName(client, seq uint64) string {
-	ct, _ := v.f.claimTimeout(serviceSessionID(client), seq)
-	return ct.Name
-}
-
 // RevokedHolds returns the holds of a lock-service session that were revoked and not yet released.
 func (v View) RevokedHolds(id sessions.ID) []wire.LostHold {
 	if state := v.f.serviceSessions[id]; state != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -249,7 +250,7 @@ func TestHostedSessionWaitsForTheGracePeriod(t *testing.T) {
 		c.Start(c.Nodes...)
 		r := c.Nodes[0]
 		time.Sleep(3 * election)
-		_, _, err := link.HostSessions(r.Node, &link.Caller{MaxClients: 1}).Open(testenv.Within(t, time.Minute), "worker", 10*time.Second)
+		_, _, err := simtest.ServiceCaller(r.Node, &link.Caller{MaxClients: 1}).Open(testenv.Within(t, time.Minute), "worker", 10*time.Second)
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, time.Since(started), quorumlock.DefaultSessionTTL)
 	})

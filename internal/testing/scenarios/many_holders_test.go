@@ -20,7 +20,7 @@ func TestRefusalsDoNotCopyAllHolders(t *testing.T) {
 	const few, many, calls = 16, 2000, 20
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx, n, c := simtest.Soon(t), l.Node(1), client()
-		hosting := link.HostSessions(n, &link.Caller{MaxClients: 10})
+		hosting := simtest.ServiceCaller(n, &link.Caller{MaxClients: 10})
 		session, _, err := hosting.Open(ctx, "worker.py", time.Minute)
 		require.NoError(t, err)
 		shared := func(name string, holders int) {

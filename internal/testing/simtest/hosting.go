@@ -7,7 +7,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 )
 
 // HostingAt serves hosted sessions through a node.
@@ -19,10 +19,10 @@ type HostingAt struct {
 // RunHosting runs a test with five nodes that serve hosted sessions.
 func RunHosting(t *testing.T, groups int, test func(t *testing.T, s *Sim, at func(id uint64) link.Hosting)) {
 	RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { o.Groups = groups }, func(t *testing.T, s *Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
-		AwaitFeatureLevel(t, nodes, protocol.LevelForClients)
+		AwaitFeatureLevel(t, nodes, lockfsm.LevelForNumberedRequests)
 		synctest.Wait()
 		test(t, s, func(id uint64) link.Hosting {
-			return HostingAt{link.HostSessions(nodes[id], &link.Caller{MaxClients: 1000}), nodes[id]}
+			return HostingAt{ServiceCaller(nodes[id], &link.Caller{MaxClients: 1000}), nodes[id]}
 		})
 		Settled(t, nodes)
 	})
@@ -33,5 +33,5 @@ var Plain []quorumlock.AcquireOption
 
 // AsCaller returns what serves a caller through the replica of h.
 func AsCaller(h link.Hosting, caller link.Caller) link.Hosting {
-	return link.HostSessions(h.(HostingAt).Node, &caller)
+	return ServiceCaller(h.(HostingAt).Node, &caller)
 }

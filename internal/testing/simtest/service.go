@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 )
@@ -42,22 +43,22 @@ func (s *Service) At(id uint64) link.NumberedHosting {
 	return link.HostNumbered(s.Nodes[id], &link.Caller{MaxClients: 1000})
 }
 
-// Session opens a hosted session at replica 1.
+// Session opens a hosted session at replica 1. It opens one without numbers as an earlier release would.
 func (s *Service) Session(owner string, numbered bool) string {
 	open := s.At(1).Open
 	if numbered {
 		open = s.At(1).OpenNumbered
 	}
-	id, _, err := open(s.Ctx, owner, ServiceTTL)
+	id, _, err := open(lockservice.ProbeAsEarlierRelease(s.Ctx), owner, ServiceTTL)
 	require.NoError(s.T, err)
 	synctest.Wait()
 	return id
 }
 
-// Grant acquires a free name for a hosted session.
+// Grant acquires a free name for a hosted session. It serves the number 0 as an earlier release would.
 func (s *Service) Grant(id, name string, number uint64, options ...quorumlock.AcquireOption) link.Grant {
 	s.T.Helper()
-	g, err := s.At(1).AcquireClaim(s.Ctx, id, link.Claim{Name: name, Number: number}, 0, options)
+	g, err := s.At(1).AcquireClaim(lockservice.ProbeAsEarlierRelease(s.Ctx), id, link.Claim{Name: name, Number: number}, 0, options)
 	require.NoError(s.T, err)
 	synctest.Wait()
 	return g

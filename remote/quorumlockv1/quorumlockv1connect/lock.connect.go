@@ -1,6 +1,6 @@
 // The lock service of quorumlock, for processes in any language. A handler of package remote serves it as gRPC, as
 // gRPC-Web, and as JSON: POST the request to /quorumlock.v1.LockService/METHOD with the header
-// "Content-Type: application/json". docs/CLIENTS.md shows each call with curl.
+// "Content-Type: application/json". remote/README.md shows each call with curl.
 //
 // Every replica serves every session, and any call may go to any of them.
 
@@ -66,7 +66,6 @@ type LockServiceClient interface {
 	OpenSession(context.Context, *quorumlockv1.OpenSessionRequest) (*quorumlockv1.OpenSessionResponse, error)
 	// KeepAlive renews a session with all its locks. Call it every quarter of the TTL. It takes a moment, since
 	// renewals of many sessions travel together. NOT_FOUND: the session has ended, and all its locks are lost.
-	// FAILED_PRECONDITION, without numbers: an operator forced out the lock that the message names. Release it.
 	KeepAlive(context.Context, *quorumlockv1.KeepAliveRequest) (*quorumlockv1.KeepAliveResponse, error)
 	// CloseSession ends a session and frees its locks at once. If it fails with another code than NOT_FOUND, repeat it.
 	CloseSession(context.Context, *quorumlockv1.CloseSessionRequest) (*quorumlockv1.CloseSessionResponse, error)
@@ -263,7 +262,6 @@ type LockServiceHandler interface {
 	OpenSession(context.Context, *quorumlockv1.OpenSessionRequest) (*quorumlockv1.OpenSessionResponse, error)
 	// KeepAlive renews a session with all its locks. Call it every quarter of the TTL. It takes a moment, since
 	// renewals of many sessions travel together. NOT_FOUND: the session has ended, and all its locks are lost.
-	// FAILED_PRECONDITION, without numbers: an operator forced out the lock that the message names. Release it.
 	KeepAlive(context.Context, *quorumlockv1.KeepAliveRequest) (*quorumlockv1.KeepAliveResponse, error)
 	// CloseSession ends a session and frees its locks at once. If it fails with another code than NOT_FOUND, repeat it.
 	CloseSession(context.Context, *quorumlockv1.CloseSessionRequest) (*quorumlockv1.CloseSessionResponse, error)

@@ -16,18 +16,19 @@ const clients = process.argv.slice(3).flatMap((baseUrl) => [
 let turn = 0;
 const any = () => clients[turn++ % clients.length];
 
-const { sessionId } = await any().openSession({ client: "client.mjs", ttlMs: 300000 });
-const { sessionId: other } = await any().openSession({ client: "other" });
+const { sessionId } = await any().openSession({ client: "client.mjs", ttlMs: 300000, numbered: true });
+const { sessionId: other } = await any().openSession({ client: "other", ttlMs: 300000, numbered: true });
 const name = "node/a";
 for (let i = 0; i < clients.length; i++) {
-  const grant = await any().acquire({ sessionId, name, waitMs: 120000 });
+  const number = BigInt(i + 1);
+  const grant = await any().acquire({ sessionId, name, number, waitMs: 120000 });
   assert(grant.granted);
-  const refused = await any().acquire({ sessionId: other, name });
+  const refused = await any().acquire({ sessionId: other, name, number });
   assert.equal(refused.holder, "client.mjs");
   const { lock } = await any().describe({ name });
   assert.equal(lock.holders[0].token, grant.token);
-  await any().release({ sessionId, name, token: grant.token });
-  await assert.rejects(any().release({ sessionId, name, token: grant.token }), (err) => {
+  await any().release({ sessionId, name, number, token: grant.token });
+  await assert.rejects(any().release({ sessionId, name, number, token: grant.token }), (err) => {
     assert.equal(ConnectError.from(err).code, Code.FailedPrecondition);
     const [failure] = ConnectError.from(err).findDetails(contract.getMessage("quorumlock.v1.Failure"));
     assert.equal(failure.reason, 3);

@@ -1,0 +1,68 @@
+package simtest
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/link"
+)
+
+// ServiceCaller returns a caller of a node's lock service, for tests that do not care about claim numbers. It opens numbered
+// sessions, has one claim for each name at a time, and repeats an Acquire that still waits.
+func ServiceCaller(node *quorumlock.Node, caller *link.Caller) link.Hosting {
+	return serviceCaller{link.HostNumbered(node, caller)}
+}
+
+type serviceCaller struct{ link.NumberedHosting }
+
+// claimNumbers maps a session's ID to its *numbering. It is global because a test calls one session through several nodes.
+var claimNumbers sync.Map
+
+type numbering struct {
+	mu     sync.Mutex
+	last   uint64
+	byName map[string]uint64
+}
+
+// claimOf returns the session's latest claim on the name, or a new one if that is none or has the number ended.
+func claimOf(id, name string, ended uint64) link.Claim {
+	stored, _ := claimNumbers.LoadOrStore(id, &numbering{byName: make(map[string]uint64)})
+	n := stored.(*numbering)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.byName[name] == ended {
+		n.last++
+		n.byName[name] = n.last
+	}
+	return link.Claim{Name: name, Number: n.byName[name]}
+}
+
+func (s serviceCaller) Open(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
+	return s.OpenNumbered(ctx, owner, ttl)
+}
+
+// Acquire returns a lease that counts from its own start.
+func (s serviceCaller) Acquire(ctx context.Context, id, name string, wait time.Duration, options any) (link.Grant, error) {
+	start, claim := time.Now(), claimOf(id, name, 0)
+	for {
+		waited := time.Since(start)
+		grant, err := s.AcquireClaim(ctx, id, claim, max(wait-waited, 0), options)
+		switch {
+		case err == nil:
+			grant.Lease += waited
+			return grant, nil
+		case errors.Is(err, link.ErrClaimEnded):
+			claim = claimOf(id, name, claim.Number)
+		case !grant.Waiting || !errors.Is(err, quorumlock.ErrHeld):
+			return grant, err
+		}
+	}
+}
+
+func (s serviceCaller) Release(ctx context.Context, id, name string, token fencing.Token) error {
+	return s.ReleaseClaim(ctx, id, claimOf(id, name, 0), token)
+}
