@@ -29,7 +29,7 @@ const isAny = () => true;
  * @type {Record<string, (body: Json) => boolean>}
  */
 const IS_ANSWER = {
-  OpenSession: (body) => isString(body.session_id) && isLease(body.lease_ms),
+  OpenSession: (body) => isString(body.session_id) && isLease(body.lease_ms) && body.numbered === true,
   KeepAlive: (body) => isLease(body.lease_ms) && isListOf(body.lost ?? [], (lost) => isString(lost?.name) && isUint64(lost?.number)),
   Acquire: (body) => body.granted === false || (body.granted === true && isUint64(body.token) && isLease(body.lease_ms)),
   Describe: ({ lock }) => isListOf(lock?.holders, isClaim) && isListOf(lock.waiters, isClaim),

@@ -3,7 +3,7 @@
 "use strict";
 
 const { now, nowAtLeast } = require("./clock.cjs");
-const { HeldError, LostError, RefusedError } = require("./errors.cjs");
+const { HeldError, LostError } = require("./errors.cjs");
 const { Session } = require("./session.cjs");
 const { sleep } = require("./timer.cjs");
 const { CALL_TIMEOUT, FAILOVER_TIME } = require("./transport.cjs");
@@ -78,7 +78,6 @@ class SessionKeeper {
       patience: this.#transport.patience(),
       cancellation,
     });
-    if (!answer.body.numbered) throw new RefusedError("the server has no numbered sessions: the cluster needs feature level 10");
     this.#session = new Session(this.#transport, answer);
   }
 

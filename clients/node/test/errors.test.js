@@ -107,10 +107,10 @@ test("the first session has a deadline", async (t) => {
   await assert.rejects(use(), { name: "UnavailableError", message: new RegExp(url) });
 });
 
-test("a session without numbers is refused", async (t) => {
+test("a session without numbers is not used", async (t) => {
   const { script, use } = await serve(t);
   script.OpenSession = [{ session_id: "s1", lease_ms: 7000 }];
-  await assert.rejects(use(), { name: "RefusedError", message: /feature level 10/ });
+  await assert.rejects(use(), { name: "UnavailableError", message: /no answer of the lock service/ });
 });
 
 test("the bearer token rotates", async (t) => {

@@ -81,9 +81,9 @@ class ErrorTest(ServiceTest):
         self.script["OpenSession"] = [lambda: self.suspend(15, HANG_UP)]
         self.assertRaisesRegex(UnavailableError, self.url, self.use)
 
-    def test_session_without_numbers_is_refused(self):
+    def test_session_without_numbers_is_not_used(self):
         self.script["OpenSession"] = [{"session_id": "s1", "lease_ms": 7000}]
-        self.assertRaisesRegex(RefusedError, "feature level 10", self.use)
+        self.assertRaisesRegex(UnavailableError, "not an answer to OpenSession", self.use)
 
     def test_bearer_token_rotates(self):
         tokens = ["first\n"]

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import NoReturn
 
 from ._clock import now
-from ._errors import ClosedError, RefusedError
+from ._errors import ClosedError
 from ._protocol import Json
 from ._session import Session
 from ._socket import check_owner
@@ -57,8 +57,6 @@ class SessionKeeper:
             return self._request
 
         answer = self.transport.call("OpenSession", request, deadline, self.transport.patience())
-        if not answer.body.get("numbered"):
-            raise RefusedError("the server has no numbered sessions: the cluster needs feature level 10")
         return Session(self.transport, answer)
 
     def close(self) -> None:

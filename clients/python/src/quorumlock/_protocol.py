@@ -46,6 +46,10 @@ def _uint64(value: object) -> bool:
     return isinstance(value, str) and 0 <= int(value) < 2**64
 
 
+def _is_open_session(body: Json) -> bool:
+    return isinstance(body["session_id"], str) and body["session_id"] != "" and _uint32(body["lease_ms"]) and body["numbered"] is True
+
+
 def _is_acquire(body: Json) -> bool:
     if body["granted"] is True:
         return _uint64(body["token"]) and _uint32(body["lease_ms"]) and all(map(_uint32, body.get("slots", ())))
@@ -58,7 +62,7 @@ def _is_keep_alive(body: Json) -> bool:
 
 # The replicas also write the fields that are zero. Each check may raise one of MALFORMED.
 _IS_ANSWER: dict[str, Callable[[Json], object]] = {
-    "OpenSession": lambda body: isinstance(body["session_id"], str) and body["session_id"] and _uint32(body["lease_ms"]),
+    "OpenSession": _is_open_session,
     "KeepAlive": _is_keep_alive,
     "CloseSession": lambda _: True,
     "Acquire": _is_acquire,
