@@ -3,6 +3,8 @@ package remote
 import (
 	"bytes"
 	"context"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,27 +12,36 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // installedVar names a directory with the built clients in venv and node_modules, to be tested in place of the sources.
 const installedVar = "QUORUMLOCK_TEST_INSTALLED"
 
-// The programs under "Python and Node" in docs/CLIENTS.md are short, and do what they say.
-func TestThinClientsInTheManual(t *testing.T) {
+var thinClients = []struct {
+	fence   string
+	command func(ctx context.Context, t *testing.T, program string) *exec.Cmd
+}{{"python", manualPython}, {"js", manualNode}}
+
+func needsThinClients(t *testing.T) {
 	if os.Getenv(foreignVar) == "" && os.Getenv(installedVar) == "" {
 		t.Skipf("set %s=1 to run Python and Node", foreignVar)
 	}
+}
+
+// The programs under "Python and Node" in docs/CLIENTS.md are short, and do what they say.
+func TestThinClientsInTheManual(t *testing.T) {
+	needsThinClients(t)
 	c := newCluster(t)
 	var last uint64
-	for _, language := range []struct {
-		fence   string
-		command func(ctx context.Context, t *testing.T, program string) *exec.Cmd
-	}{{"python", manualPython}, {"js", manualNode}} {
+	for _, language := range thinClients {
 		t.Run(language.fence, func(t *testing.T) {
 			program := manualProgram(t, language.fence)
 			require.LessOrEqual(t, strings.Count(program, "\n"), 10, "lines of\n%s", program)
@@ -55,6 +66,31 @@ func TestThinClientsInTheManual(t *testing.T) {
 			last = uint64(hold.Token())
 			require.NoError(t, hold.Release(ctx))
 			require.Greater(t, last, token)
+		})
+	}
+}
+
+// Without credentials, a program behind a proxy fails at its first request, and shows the remedy.
+func TestThinClientsShowWhyTheyAreRefused(t *testing.T) {
+	needsThinClients(t)
+	handler := NewHandler(testcluster.Single(t, quorumlock.Options{}), HandlerOptions{})
+	for _, language := range thinClients {
+		t.Run(language.fence, func(t *testing.T) {
+			var requests atomic.Int64
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				requests.Add(1)
+				r.Header.Set("X-Forwarded-For", "192.0.2.1")
+				handler.ServeHTTP(w, r)
+			}))
+			defer server.Close()
+			program := withAddresses(t, manualProgram(t, language.fence), []string{server.URL, server.URL, server.URL})
+			ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
+			defer cancel()
+			out, err := language.command(ctx, t, program).CombinedOutput()
+			require.Error(t, err, "%s", out)
+			require.Contains(t, string(out), "DeniedError")
+			require.Contains(t, string(out), errUnknownCaller.Error())
+			require.EqualValues(t, 1, requests.Load())
 		})
 	}
 }
