@@ -2,6 +2,7 @@ package remote
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/private"
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
@@ -37,6 +39,9 @@ func (o *Options) loadIdentity() (*identity, error) {
 	case o.IdentityFile != "" && secret != nil:
 		return nil, fmt.Errorf("%w: Identity and IdentityFile are both set", quorumlock.ErrOptions)
 	case o.IdentityFile != "":
+		if err := checkIdentityPaths(o.IdentityFile); err != nil {
+			return nil, fmt.Errorf("remote: IdentityFile: %w", err)
+		}
 		lock, err := os.OpenFile(o.IdentityFile+".lock", os.O_CREATE|os.O_RDWR, 0o600)
 		if err != nil {
 			return nil, fmt.Errorf("remote: IdentityFile: %w", err)
@@ -77,6 +82,12 @@ func (o *Options) loadIdentity() (*identity, error) {
 		id.untrimmedSecret = untrimmed[:]
 	}
 	return id, nil
+}
+
+// checkIdentityPaths rejects an identity file that another user has put in a directory such as /tmp. That user would know the
+// secret, and could take over the client's holds.
+func checkIdentityPaths(file string) error {
+	return cmp.Or(private.CheckPath(file), private.CheckPath(file+".lock"), private.CheckPath(file+".cluster"))
 }
 
 // trimFileSecret removes what an editor or a shell may add to a file: trailing line endings and, if the secret is text,

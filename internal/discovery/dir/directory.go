@@ -8,16 +8,19 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"syscall"
 
 	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/private"
 )
 
 const (
 	ReplicaDirName = "hosted-replica"       // the subdirectory for the hosted replica
 	tempPrefix     = "quorumlock-instance-" // of the temporary directories
+	stampPrefix    = "stamp-"               // of the two stamps of the record
 )
 
 // A Directory is Options.Dir or a temporary directory, locked for this instance.
@@ -80,11 +83,25 @@ func (d *Directory) create() error {
 		return fmt.Errorf("%w: %s belongs to a replica that was started with Peers or Members, whose cluster Discover cannot continue: "+
 			"leave Dir empty, or choose another", errs.ErrDirectory, d.path)
 	default:
-		if err := os.MkdirAll(d.path, 0o700); err != nil {
-			return fmt.Errorf("%w: %w", errs.ErrDirectory, err)
+		skipSync := func(string) error { return nil } // nothing in the directory has to last
+		if err := datadir.Create(d.path, skipSync); err != nil {
+			return err
 		}
 	}
-	return d.ensureLocked()
+	if err := d.ensureLocked(); err != nil {
+		return err
+	}
+	d.restrict()
+	return nil
+}
+
+// restrict takes away the access that others have to the directory. It spares the stamps and the replica, since a new change
+// time would make them look like a copy. The stamps are empty, and the replica restricts its own directory when it opens.
+func (d *Directory) restrict() {
+	private.Restrict(filepath.Join(d.path, RecordName))
+	d.lock.Restrict(func(name string) bool {
+		return name == ReplicaDirName || name == RecordName || strings.HasPrefix(name, stampPrefix)
+	})
 }
 
 // createTemporary replaces a missing temporary directory. It takes a new name, since other users know the old one.
@@ -95,6 +112,9 @@ func (d *Directory) createTemporary() error {
 	d.unlock()
 	if os.MkdirAll(filepath.Dir(filepath.Clean(d.parent)), 0o755) == nil && os.Mkdir(d.parent, 0o700) == nil {
 		_ = os.Chmod(d.parent, d.parentMode) // only other users need it
+	}
+	if err := private.CheckPath(d.parent); err != nil {
+		return err
 	}
 	path, err := os.MkdirTemp(d.parent, tempPrefix)
 	if err == nil {

@@ -168,8 +168,8 @@ func (f *RecordFile) Close() {
 // stampPaths returns the paths of the two stamps in dir, beginning with one that has the given version. A stamp is an
 // empty file that is created for one record, which names its version. They alternate, so that a crash leaves a valid pair.
 func stampPaths(dir, version string) (present, next string) {
-	present = filepath.Join(dir, "stamp-0")
-	next = filepath.Join(dir, "stamp-1")
+	present = filepath.Join(dir, stampPrefix+"0")
+	next = filepath.Join(dir, stampPrefix+"1")
 	if fileVersion(present) != version {
 		return next, present
 	}

@@ -68,7 +68,8 @@ type Dir struct {
 // syncDir is replaced by tests.
 var syncDir = peer.SyncDir
 
-// Open locks cfg.Dir and verifies that it belongs to the configured replica. It writes only the lock file.
+// Open locks cfg.Dir and verifies that it belongs to the configured replica. It writes only the lock file, and makes
+// the directory private.
 func Open(cfg Config) (*Dir, error) {
 	if err := checkFirstStartOptions(cfg); err != nil {
 		return nil, err
@@ -83,8 +84,8 @@ func OpenUnused(cfg Config) (*Dir, error) {
 
 // acquireDirectory creates and locks cfg.Dir. It releases the lock again if check rejects the contents.
 func acquireDirectory(cfg Config, check func(*Dir, Config) error) (*Dir, error) {
-	if err := peer.MakeDir(cfg.Dir, syncDir); err != nil {
-		return nil, dirError(err)
+	if err := Create(cfg.Dir, syncDir); err != nil {
+		return nil, err
 	}
 	path, err := resolvePath(cfg.Dir)
 	if err != nil {
@@ -106,6 +107,7 @@ func acquireDirectory(cfg Config, check func(*Dir, Config) error) (*Dir, error) 
 		d.Release()
 		return nil, err
 	}
+	d.restrict()
 	return d, nil
 }
 
@@ -130,7 +132,7 @@ func resolvePath(dir string) (string, error) {
 
 func lockDirectory(path string, flag int) (*os.File, error) {
 	name := filepath.Join(path, lockName)
-	f, err := os.OpenFile(name, flag, 0o644)
+	f, err := os.OpenFile(name, flag, 0o600)
 	if err != nil {
 		return nil, dirError(err)
 	}
@@ -237,7 +239,7 @@ func (d *Dir) Boot() (*peer.Store, error) {
 		return store, nil
 	}
 	// Delete the leftovers of an interrupted first start, which never exchanged a message.
-	if err := errors.Join(os.RemoveAll(d.EngineDir()), peer.MakeDir(d.EngineDir(), d.syncDir)); err != nil {
+	if err := errors.Join(os.RemoveAll(d.EngineDir()), makePrivateDir(d.EngineDir(), d.syncDir)); err != nil {
 		return nil, dirError(err)
 	}
 	if err := d.writeLogStamp(d.identity.boot()); err != nil {

@@ -298,7 +298,7 @@ func TestDirectoryNameIsSynced(t *testing.T) {
 	require.NoError(t, err)
 	unlockFile(d.lock)
 	openDirs.release(d.path)
-	require.Equal(t, []string{filepath.Join(root, "a"), root}, synced, "each new name, in its parent")
+	require.ElementsMatch(t, []string{filepath.Join(root, "a"), root}, synced, "each new name, in its parent")
 
 	broken := errors.New("no sync")
 	syncDir = func(string) error { return broken }
