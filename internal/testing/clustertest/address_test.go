@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"crypto/rand"
 	"fmt"
 	"net"
 	"testing"
@@ -83,10 +84,11 @@ func TestAddressesThatNobodyCanDial(t *testing.T) {
 
 // A replica that listens at all addresses of its machine is dialled at one.
 func TestListenAtAllAddresses(t *testing.T) {
+	secrets := []string{rand.Text() + rand.Text()}
 	c := testcluster.NewOn(t, testcluster.Loopback, testcluster.Members(3), simtest.Brisk, func(o *quorumlock.Options) {
 		_, port, err := net.SplitHostPort(o.Address)
 		require.NoError(t, err)
-		o.Listen = net.JoinHostPort("0.0.0.0", port)
+		o.Listen, o.Secrets = net.JoinHostPort("0.0.0.0", port), secrets
 	}).Up()
 	simtest.GoesOn(t, c.ByID())
 }
