@@ -26,7 +26,7 @@ spec:
   ports:
     - {name: http, port: 80, targetPort: http}
 ---
-# Only the pods need the peers' port. Without a secret, whoever reaches it can take any lock.
+# Only the pods need the peers' port. This is a second defense, in case the secret leaks.
 # This also blocks the tunnel port of a service mesh. Read "Service meshes" in docs/KUBERNETES.md before you open it.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -42,7 +42,7 @@ spec:
             matchLabels: {app: app}
       ports:
         - {port: peers}
-    - from: # the pods of this namespace; add your ingress controller, and your application's other ports
+    - from: # the pods of this namespace; add your ingress controller, Prometheus, and your application's other ports
         - podSelector: {}
       ports:
         - {port: http}
@@ -131,12 +131,12 @@ spec:
               valueFrom: {secretKeyRef: {name: app-peers, key: allow-plaintext, optional: true}}
             - name: QUORUMLOCK_ZONE # optional; empty before Kubernetes 1.35, where pods have no such label
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
-            # The library does not read the next two. They are for the tutorial's service and examples/kubernetes.
+            # The library does not read the next two. The tutorial's service reads the first, and examples/kubernetes both.
             - {name: HTTP, value: ":8080"}
-            - name: DASHBOARD_HOSTS # the names of the Service "app"; the dashboard refuses other names
+            - name: DASHBOARD_HOSTS # the names of the Service "app", for other pods that read the dashboard with the token
               value: app app.$(NAMESPACE) app.$(NAMESPACE).svc app.$(NAMESPACE).svc.cluster.local
           envFrom:
-            - secretRef: {name: app, optional: true} # your application's secrets, such as DATABASE_URL
+            - secretRef: {name: app, optional: true} # your application's secrets, such as DATABASE_URL or OPERATOR_TOKEN
           ports:
             - {name: peers, containerPort: 7000}
             - {name: http, containerPort: 8080}

@@ -1,5 +1,6 @@
 # Five replicas with volumes, and workers that lock through them. It runs on one node; kustomization.yaml spreads it over
 # three zones. docs/PEERS.md is the manual. Change the image, the storage and the resources.
+# Create the Secrets "app-peers" and "app-operator" before you apply this file.
 apiVersion: v1
 kind: Service
 metadata:
@@ -44,7 +45,7 @@ spec:
     matchExpressions: # further pods do not vote, and neither do those of a Job
       - {key: apps.kubernetes.io/pod-index, operator: In, values: ["0", "1", "2", "3", "4"]}
 ---
-# Without a secret, whoever reaches the replicas' port can pose as one.
+# A second defense, in case the secret or the token leaks.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -59,7 +60,7 @@ spec:
             matchLabels: {app: app}
       ports:
         - {port: raft}
-    - from: # whoever reaches this port can take any lock
+    - from: # the clients
         - podSelector:
             matchLabels: {app: worker}
         - podSelector:
@@ -149,8 +150,8 @@ spec:
             - name: POD_INDEX # from 5 on, the pod is a client of REPLICAS
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
             - {name: REPLICAS, value: "http://app-locks:7100"}
-            - name: OPERATOR_TOKEN # allows backups and the dashboard's other actions
-              valueFrom: {secretKeyRef: {name: app-operator, key: token, optional: true}}
+            - name: OPERATOR_TOKEN # opens the clients' port and the dashboard to other pods, and allows the dashboard's actions
+              valueFrom: {secretKeyRef: {name: app-operator, key: token}}
             - {name: HTTP, value: ":8080"}
             - {name: CLIENTS, value: ":7100"}
             - name: NAMESPACE
@@ -224,6 +225,8 @@ spec:
             - name: POD_NAME # the owner of its locks, as others see it
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - {name: REPLICAS, value: "http://app-locks:7100"}
+            - name: OPERATOR_TOKEN # the replicas refuse a client without it
+              valueFrom: {secretKeyRef: {name: app-operator, key: token}}
             - {name: HTTP, value: ":8080"}
           ports:
             - {name: http, containerPort: 8080}

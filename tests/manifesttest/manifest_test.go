@@ -104,7 +104,7 @@ func TestDeploymentHoldsTogether(t *testing.T) {
 	require.Equal(t, []networking.NetworkPolicyPeer{{PodSelector: deployment.Spec.Selector}}, admitted)
 }
 
-// requireSecretIsMandatory checks that a missing Secret keeps a pod from starting. The pod would otherwise run without authentication.
+// requireSecretIsMandatory checks that a missing Secret keeps a pod from starting. The pod would otherwise crash, or run without authentication.
 func requireSecretIsMandatory(t *testing.T, c core.Container) {
 	t.Helper()
 	reference := &core.SecretKeySelector{LocalObjectReference: core.LocalObjectReference{Name: "app-peers"}, Key: "secret"}
@@ -176,14 +176,13 @@ func TestManifestHoldsTogether(t *testing.T) {
 		from[e.Name] = e.ValueFrom
 	}
 	require.Equal(t, "metadata.labels['"+core.LabelTopologyZone+"']", from["QUORUMLOCK_ZONE"].FieldRef.FieldPath)
-	require.True(t, *from["OPERATOR_TOKEN"].SecretKeyRef.Optional)
 	require.NotContains(t, env, "QUORUMLOCK_MEMBERS", "it would override QUORUMLOCK_PEERS")
 	require.NotContains(t, env, "QUORUMLOCK_JOIN")
 	require.True(t, strings.HasPrefix(env["QUORUMLOCK_DIR"], app.VolumeMounts[0].MountPath+"/"))
 	require.Equal(t, m.set.Spec.VolumeClaimTemplates[0].Name, app.VolumeMounts[0].Name)
 }
 
-// The workers find all replicas that are ready by one name, and may reach the port that serves them.
+// The workers find all replicas that are ready by one name, may reach the port that serves them, and have its token.
 func TestWorkersFindTheReplicas(t *testing.T) {
 	m := read(t)
 	labels, pod := m.workers.Spec.Template.Labels, m.workers.Spec.Template.Spec
@@ -195,6 +194,11 @@ func TestWorkersFindTheReplicas(t *testing.T) {
 	port := m.locks.Spec.Ports[0]
 	replica, worker := m.set.Spec.Template.Spec.Containers[0], pod.Containers[0]
 	require.Equal(t, replica.Image, worker.Image)
+	// If the Secret were optional, an update without it would replace working pods by pods that cannot lock.
+	token := &core.SecretKeySelector{LocalObjectReference: core.LocalObjectReference{Name: "app-operator"}, Key: "token"}
+	for _, c := range []core.Container{replica, worker} {
+		require.Contains(t, c.Env, core.EnvVar{Name: "OPERATOR_TOKEN", ValueFrom: &core.EnvVarSource{SecretKeyRef: token}})
+	}
 	require.Equal(t, fmt.Sprintf("http://%s:%d", m.locks.Name, port.Port), environment(worker)["REPLICAS"])
 	require.Equal(t, environment(worker)["REPLICAS"], environment(replica)["REPLICAS"], "for the pods beyond the fifth")
 	require.Equal(t, "/live", worker.ReadinessProbe.HTTPGet.Path)
