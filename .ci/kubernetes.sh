@@ -33,7 +33,7 @@ stage_kubernetes() {
 	trap stop_jobs EXIT
 	start_test zones_tutorial_and_drain
 	start_test on_nodes 1 app -test.run TestDeploymentInKubernetes
-	start_test one_node_then_placement
+	start_test statefulsets_and_placement
 	# With the flags of images.sh, so that client-go is compiled once.
 	start_test nice -n 19 go test -vet=all -trimpath -tags lease -gcflags='k8s.io/...=-N -l -dwarf=false' "$tests/lease"
 	await_tests
@@ -56,7 +56,11 @@ zones_tutorial_and_drain() {
 		on_nodes 3 app -test.run TestDrainInKubernetes
 }
 
-one_node_then_placement() { on_nodes 1 app -test.run TestStatefulSetOnOneNode && on_nodes 3 "" -test.run TestPlacementInKubernetes -test.parallel 3; }
+statefulsets_and_placement() {
+	on_nodes 1 app -test.run TestStatefulSetOnOneNode &&
+		on_nodes 1 "app released" -test.run TestStatefulSetOverLastRelease &&
+		on_nodes 3 "" -test.run TestPlacementInKubernetes -test.parallel 3
+}
 
 started_tests=() # process IDs
 

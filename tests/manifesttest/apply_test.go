@@ -14,8 +14,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	core "k8s.io/api/core/v1"
-
-	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
 // manifestChanges have no counterpart with client-go.
@@ -27,6 +25,7 @@ var manifestChanges = []struct {
 	{"a spread is updated", 5, (*deployment).updateSpread},
 	{"the manifest is applied over the last release", 2, (*deployment).applyOverLastRelease},
 	{"the manifest is applied over the release without a cluster name", 3, (*deployment).applyOverUnnamedRelease},
+	{"the last release is updated without a secret", 3, (*deployment).updateWithoutSecret},
 	{"a secret is turned on, rotated and turned off", 2, (*deployment).changeSecret},
 	{"the cluster is renamed", 1, (*deployment).rename},
 	{"the released manifest is applied over a Deployment without the library", 3, func(d *deployment) { d.Log(d.applyOverExisting(d.releasedManifest(unnamedRelease))) }},
@@ -40,7 +39,7 @@ var manifestChanges = []struct {
 const testSecret = `apiVersion: v1
 kind: Secret
 metadata: {name: app}
-stringData: {OPERATOR_TOKEN: secret, KUBERNETES_SERVICE_HOST: ` + nameServerHost + `, KUBERNETES_SERVICE_PORT: "6443"}
+stringData: {OPERATOR_TOKEN: ` + operatorToken + `, KUBERNETES_SERVICE_HOST: ` + nameServerHost + `, KUBERNETES_SERVICE_PORT: "6443"}
 ---
 `
 
@@ -57,8 +56,12 @@ func (d *deployment) manifest() string {
 }
 
 func (d *deployment) releasedManifest(release string) string {
-	text, err := exec.Command("git", "show", release+":examples/kubernetes/deployment.yaml").Output()
-	require.NoError(d, err)
+	return d.releasedFile(release, "deployment.yaml")
+}
+
+func (c *cluster) releasedFile(release, name string) string {
+	text, err := exec.Command("git", "show", release+":examples/kubernetes/"+name).Output()
+	require.NoError(c, err)
 	return string(text)
 }
 
@@ -200,8 +203,10 @@ func (d *deployment) stallOnRename() map[string]core.Pod {
 	d.await("each new pod says that the names differ", func() bool {
 		pods, _ := d.pods()
 		for name, p := range pods {
-			var page api.Cluster
-			if _, isOld := old[name]; !isOld && (p.Status.PodIP == "" || getJSON(podURL(p, "/quorumlock/cluster.json"), &page) != nil || !strings.Contains(page.Detail, "Options.Cluster is")) {
+			if _, isOld := old[name]; isOld {
+				continue
+			}
+			if page, err := readDashboard(p); err != nil || !strings.Contains(page.Detail, "Options.Cluster is") {
 				return false
 			}
 		}

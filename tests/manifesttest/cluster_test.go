@@ -23,8 +23,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	core "k8s.io/api/core/v1"
-
-	"github.com/quorumlock/quorumlock/dashboard/api"
 )
 
 // boot.sh sets these addresses up, in its own network namespace.
@@ -171,16 +169,21 @@ func (c *cluster) kubectl(args ...string) {
 
 var client = &http.Client{Timeout: 15 * time.Second}
 
+func newRequest(method, url, body, token string) (*http.Request, error) {
+	request, err := http.NewRequest(method, url, strings.NewReader(body))
+	if err == nil && token != "" {
+		request.Header.Set("Authorization", "Bearer "+token)
+	}
+	return request, err
+}
+
 // send sends a request with a JSON body, and with a bearer token unless that is empty.
 func send(method, url, body, token string) error {
-	request, err := http.NewRequest(method, url, strings.NewReader(body))
+	request, err := newRequest(method, url, body, token)
 	if err != nil {
 		return err
 	}
 	request.Header.Set("Content-Type", "application/json")
-	if token != "" {
-		request.Header.Set("Authorization", "Bearer "+token)
-	}
 	r, err := client.Do(request)
 	if err != nil {
 		return err
@@ -193,8 +196,13 @@ func send(method, url, body, token string) error {
 	return err
 }
 
-func getJSON(url string, into any) error {
-	r, err := client.Get(url)
+// getJSON gets a document, with a bearer token unless that is empty.
+func getJSON(url, token string, into any) error {
+	request, err := newRequest(http.MethodGet, url, "", token)
+	if err != nil {
+		return err
+	}
+	r, err := client.Do(request)
 	if err != nil {
 		return err
 	}
@@ -247,9 +255,9 @@ func podURL(p core.Pod, path string) string {
 	return "http://" + net.JoinHostPort(p.Status.PodIP, "8080") + path
 }
 
-// status returns the status with which the pod answers a path under a host name, or 0.
+// status returns the status with which the pod answers the operator's request for a path under a host name, or 0.
 func status(p core.Pod, host, path string) int {
-	request, err := http.NewRequest(http.MethodGet, podURL(p, path), nil)
+	request, err := newRequest(http.MethodGet, podURL(p, path), "", operatorToken)
 	if err != nil {
 		return 0
 	}
@@ -295,15 +303,6 @@ func (c *cluster) tryShell(dir, script string) error {
 		return fmt.Errorf("%s: %w: %s", script, err, out)
 	}
 	return nil
-}
-
-// members returns the replicas as the pod's dashboard shows them, or none if it does not answer.
-func members(p core.Pod) []api.Member {
-	var page api.Cluster
-	if getJSON(podURL(p, "/quorumlock/cluster.json"), &page) != nil {
-		return nil
-	}
-	return page.Members
 }
 
 // findProcess returns the process of the pod's application, or nil. Only those of the sandbox's PID namespace are in /proc.

@@ -61,8 +61,11 @@ func (d *deployment) usesLibrary() bool { return !strings.Contains(d.image, "/le
 func TestDeploymentInKubernetes(t *testing.T) {
 	d := newDeployment(connect(t), 3, appImage)
 	d.createPeersSecret()
+	d.kubectl("create", "secret", "generic", "app", "--from-literal=OPERATOR_TOKEN="+operatorToken)
 	d.scenario("start", func() { d.kubectl("apply", "--validate=strict", "-f", exampleDir+"/deployment.yaml") })
 	d.requireAuthentication("secret")
+	holder, _ := d.holder()
+	d.requireClosedToStrangers(holder)
 	for _, replicas := range []int{1, 12, 2, 0, 5} {
 		d.scenario(fmt.Sprint("scale to ", replicas), func() {
 			d.replicas = replicas
@@ -167,10 +170,10 @@ func (d *deployment) requireNoCrash(p core.Pod) {
 }
 
 // requireNoLoss checks that the first cluster still runs, and that no process has lost a lock.
-func (d *deployment) requireNoLoss() {
-	d.Helper()
+func (c *cluster) requireNoLoss() {
+	c.Helper()
 	for _, message := range []string{"session lost", "lock lost", "leadership lost", "session lease expired", "a new cluster replaces"} {
-		require.Zero(d, d.logged(`"msg":"`+message), message)
+		require.Zero(c, c.logged(`"msg":"`+message), message)
 	}
 }
 

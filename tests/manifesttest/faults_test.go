@@ -103,7 +103,7 @@ func (d *deployment) moveSingleton(holder, other core.Pod) {
 	d.await("the singleton has moved", func() bool {
 		current, running := d.history().running()
 		if running && current.process == currentProcessName(holder) {
-			require.NoError(d, send(http.MethodPost, podURL(holder, "/quorumlock/request-yield"), `{"name": "exporter", "by": "a test", "reason": "the other pod is to run it"}`, "secret"))
+			require.NoError(d, send(http.MethodPost, podURL(holder, "/quorumlock/request-yield"), `{"name": "exporter", "by": "a test", "reason": "the other pod is to run it"}`, operatorToken))
 			d.await("the singleton has yielded", func() bool { next, _ := d.history().running(); return next.token != current.token })
 		}
 		return running && current.process == currentProcessName(other)

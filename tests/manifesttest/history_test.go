@@ -26,6 +26,7 @@ type history struct {
 	tenants map[string]terms // of each key of the spread
 	runs    []run
 	starts  map[string]time.Time // of each process
+	refused []string             // the processes that failed for lack of credentials, and named the remedy
 }
 
 // readHistory reads one PROCESS.log for each process, in the format of the container runtime. A process that was killed
@@ -60,13 +61,18 @@ func readHistory(logs fs.FS, killed map[string]time.Time) (history, error) {
 var messages = []string{"the application starts", "the exporter ", "the tenant ", "the report runs"}
 
 // add records a line of the form "TIME STREAM FLAG TEXT", if it has one of the messages. It returns an error if the line
-// shows that the process failed, which no scenario excuses.
+// shows that the process failed, unless it only lacked credentials.
 func (h *history) add(process, line string) error {
 	fields := strings.SplitN(line, " ", 4)
 	if !strings.HasSuffix(line, "\n") || len(fields) < 4 {
 		return nil // it is still being written
 	}
-	if strings.HasPrefix(fields[3], "panic: ") || strings.HasPrefix(fields[3], "fatal error: ") || strings.Contains(line, `"msg":"the application failed"`) {
+	failed := strings.Contains(line, `"msg":"the application failed"`)
+	if failed && strings.Contains(line, "QUORUMLOCK_SECRET") && strings.Contains(line, "QUORUMLOCK_ALLOW_PLAINTEXT") {
+		h.refused = append(h.refused, process)
+		return nil
+	}
+	if failed || strings.HasPrefix(fields[3], "panic: ") || strings.HasPrefix(fields[3], "fatal error: ") {
 		return errors.New("the process failed")
 	}
 	if !slices.ContainsFunc(messages, func(m string) bool { return strings.Contains(line, `"msg":"`+m) }) {

@@ -2,6 +2,7 @@ package manifesttest
 
 import (
 	"fmt"
+	"net"
 	"net/http"
 	"os"
 	"slices"
@@ -45,8 +46,7 @@ func (s statefulSet) recipe(heading string) []string {
 func (s statefulSet) correctFirstStart() {
 	manifest, err := os.ReadFile(exampleDir + "/quorumlock.yaml")
 	require.NoError(s, err)
-	s.kubectl("create", "secret", "generic", "app-operator", "--from-literal=token=secret")
-	s.createPeersSecret()
+	s.createSecrets()
 	s.completeJob("migrate", appLabels) // its pod must affect neither the budget nor the manual's commands
 	require.NoError(s, s.try(strings.Replace(string(manifest), "cpu: 100m", "cpu: 1000", 1), "apply", "--validate=strict", "-f", "-"))
 	s.await("no pod can be scheduled", func() bool { pods, _ := s.pods(); return unschedulable(pods) == 5 })
@@ -74,6 +74,9 @@ func (s statefulSet) correctFirstStart() {
 		require.Equal(s, http.StatusOK, status(pods["app-0"], host, "/quorumlock/"))
 	}
 	require.Equal(s, http.StatusOK, status(pods["app-0"], "app", "/metrics"))
+	s.requireClosedToStrangers(pods["app-0"])
+	lockService := "http://" + net.JoinHostPort(pods["app-0"].Status.PodIP, "7100")
+	require.ErrorContains(s, send(http.MethodPost, lockService+"/quorumlock.v1.LockService/List", "{}", ""), "the token is missing or wrong")
 }
 
 // scaleBeyondFive updates seven pods, of which two are clients. Those do not count in the disruption budget.
@@ -131,8 +134,8 @@ func (s statefulSet) loseVolume() {
 func (s statefulSet) restore() (stopBegan, stopEnded time.Time) {
 	dir, recipe := s.TempDir(), s.recipe("Restore the StatefulSet")
 	pods, _ := s.pods()
-	s.shell(repository, fmt.Sprintf(`QUORUMLOCK_URL=%s QUORUMLOCK_HEADER="Authorization: Bearer secret" go run ./cmd/quorumlock backup %s/routine.backup`,
-		podURL(pods["app-0"], "/quorumlock/"), dir))
+	s.shell(repository, fmt.Sprintf(`QUORUMLOCK_URL=%s QUORUMLOCK_HEADER="Authorization: Bearer %s" go run ./cmd/quorumlock backup %s/routine.backup`,
+		podURL(pods["app-0"], "/quorumlock/"), operatorToken, dir))
 	stopBegan = time.Now()
 	s.shell(dir, recipe[0])
 	stopEnded = time.Now()

@@ -18,7 +18,7 @@ func TestStatefulSetInZones(t *testing.T) {
 	s := statefulSet{connect(t)}
 	s.kubectl("label", "nodes", "--selector", core.LabelTopologyZone+"=eu-1c", "zone=withheld")
 	s.kubectl("label", "nodes", "--selector", "zone=withheld", core.LabelTopologyZone+"-")
-	s.createPeersSecret()
+	s.createSecrets()
 	s.kubectl("apply", "--validate=strict", "-k", exampleDir)
 	s.await("two zones take one pod each, and the others wait for the third", func() bool {
 		pods, _ := s.pods()
@@ -54,6 +54,13 @@ func TestStatefulSetInZones(t *testing.T) {
 	require.Zero(t, pods["app-0"].Status.ContainerStatuses[0].RestartCount)
 }
 
+// createSecrets runs the manual's commands for a first start.
+func (s statefulSet) createSecrets() {
+	s.Helper()
+	s.createPeersSecret()
+	s.shell(".", "TOKEN="+operatorToken+"\n"+s.recipe("The operator's token")[0])
+}
+
 // settle waits until five pods are ready, and no update is in progress.
 func (s statefulSet) settle() {
 	s.Helper()
@@ -84,7 +91,7 @@ func unschedulable(pods map[string]core.Pod) (n int) {
 func (s statefulSet) spread() {
 	s.Helper()
 	var nodes core.NodeList
-	require.NoError(s, getJSON(apiProxy+"/api/v1/nodes", &nodes))
+	require.NoError(s, getJSON(apiProxy+"/api/v1/nodes", "", &nodes))
 	zoneOf := make(map[string]string)
 	for _, n := range nodes.Items {
 		zoneOf[n.Name] = n.Labels[core.LabelTopologyZone]

@@ -2,7 +2,6 @@ package manifesttest
 
 import (
 	"fmt"
-	"maps"
 	"net"
 	"os"
 	"os/exec"
@@ -13,7 +12,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	core "k8s.io/api/core/v1"
 
 	"github.com/quorumlock/quorumlock/dashboard/api"
 )
@@ -34,11 +32,15 @@ func TestTutorialInKubernetes(t *testing.T) {
 
 	db.count("ALTER TABLE exports ADD CONSTRAINT broken CHECK (false) NOT VALID")
 	c.await("the singleton has failed more often than there are pods", func() bool { return c.logged("function failed") > 3 })
+	pods, _ := c.pods()
+	var forwarded []string // the service has no token, so its dashboard admits no other machine
+	for _, p := range pods {
+		forwarded = append(forwarded, c.forward(p))
+	}
 	c.await("a dashboard warns of it", func() bool {
-		pods, _ := c.pods()
-		return slices.ContainsFunc(slices.Collect(maps.Values(pods)), func(p core.Pod) bool {
+		return slices.ContainsFunc(forwarded, func(url string) bool {
 			var page api.Cluster
-			return getJSON(podURL(p, "/quorumlock/cluster.json"), &page) == nil && strings.Contains(fmt.Sprint(page.Warnings), "its function has failed")
+			return getJSON(url+clusterPath, "", &page) == nil && strings.Contains(fmt.Sprint(page.Warnings), "its function has failed")
 		})
 	})
 	written := db.count("SELECT count(*) FROM exports")
@@ -47,8 +49,13 @@ func TestTutorialInKubernetes(t *testing.T) {
 
 	pods, ready := c.pods()
 	require.Equal(t, 3, ready)
-	c.requireAuthentication("secret")
+	for _, url := range forwarded {
+		var page api.Cluster
+		require.NoError(t, getJSON(url+clusterPath, "", &page))
+		require.Equal(t, "secret", page.PeerAuthentication)
+	}
 	for _, p := range pods {
+		c.requireClosedToStrangers(p)
 		require.Zero(t, p.Status.ContainerStatuses[0].RestartCount)
 	}
 	require.Equal(t, 1, db.count("SELECT count(*) FROM quorumlock_fencing WHERE token >= (SELECT max(token) FROM exports)"))
