@@ -108,7 +108,7 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		defer cancel()
 	}
 	writeError := func(w http.ResponseWriter, _ *http.Request, err error) {
-		_ = connect.NewErrorWriter().Write(w, r, proxyError(err))
+		writeRPCError(w, r, proxyError(err))
 	}
 	if !c.passthrough && r.Body != nil {
 		var err error

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"time"
@@ -41,12 +42,19 @@ func (h *handler) registerRPCServices(mux *http.ServeMux) {
 	handle(grpcreflect.NewHandlerV1Alpha(reflector, healthLimit))
 }
 
+// maxRefusedRequestBytes is how much is read of a request that is refused. An ordinary request is far smaller.
+const maxRefusedRequestBytes = 4 << 10
+
 // withCaller adds the identity of the caller to the request context.
 func (h *handler) withCaller(service http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		caller, err := h.identifyCaller(r)
 		if err != nil {
-			_ = connect.NewErrorWriter().Write(w, r, newConnectError(connect.CodePermissionDenied, quorumlockv1.Failure_REASON_DENIED, err))
+			// If an HTTP/2 stream ends before its request has arrived, nginx replaces the response with an error of its own.
+			if r.ProtoMajor == 2 {
+				_, _ = io.CopyN(io.Discard, r.Body, maxRefusedRequestBytes)
+			}
+			writeRPCError(w, r, newConnectError(connect.CodePermissionDenied, quorumlockv1.Failure_REASON_DENIED, err))
 			return
 		}
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // WriteTimeout must not interrupt a long wait
@@ -55,6 +63,15 @@ func (h *handler) withCaller(service http.Handler) http.Handler {
 }
 
 type callerKey struct{}
+
+// writeRPCError fails a call in the caller's protocol.
+func writeRPCError(w http.ResponseWriter, r *http.Request, err error) {
+	_ = connect.NewErrorWriter().Write(w, r, err)
+	// gRPC has the error in trailers. Without a flush, net/http adds "Content-Length: 0", and nginx then drops the trailers.
+	if w.Header().Get("Trailer") != "" {
+		_ = http.NewResponseController(w).Flush()
+	}
+}
 
 // defaultTimeout is long enough, with the default options, for an election and for the failover of a replica that
 // grants locks of the fast tier (the unreplicated "fast/" names).

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -115,10 +116,11 @@ func TestBehindBalancer(t *testing.T) {
 			cluster := testcluster.Locktest(t, locktest.Config{Options: func(o *quorumlock.Options) {
 				o.ElectionTimeout = 2 * time.Second // a replica ends all waits if a busy machine delays its leader for longer
 			}})
+			allowAll := remote.HandlerOptions{Authorize: func(context.Context, remote.Access) error { return nil }}
 			freezers, servers := make(map[uint64]*freezer), make(map[uint64]*httptest.Server)
 			var urls []string
 			for _, id := range cluster.Replicas() {
-				freezers[id] = &freezer{Handler: remote.NewHandler(cluster.Node(id), remote.HandlerOptions{})}
+				freezers[id] = &freezer{Handler: remote.NewHandler(cluster.Node(id), allowAll)}
 				servers[id] = serveStreams(t, freezers[id], 0)
 				urls = append(urls, servers[id].URL)
 			}
@@ -137,6 +139,26 @@ func TestBehindBalancer(t *testing.T) {
 				require.NoError(t, servers[followers[1]].Config.Close())
 				requireRoundOfRenewals(t, grpc, session)
 			})
+		})
+	}
+}
+
+// A caller without credentials learns the remedy in every protocol.
+func TestRefusalPassesABalancer(t *testing.T) {
+	t.Parallel()
+	handler := remote.NewHandler(testcluster.Single(t, quorumlock.Options{}), remote.HandlerOptions{})
+	replica := serveStreams(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.Header.Set("X-Forwarded-For", "192.0.2.1")
+		handler.ServeHTTP(w, r)
+	}), 0)
+	for _, program := range []string{"haproxy", "nginx"} {
+		t.Run(program, func(t *testing.T) {
+			testenv.Program(t, program)
+			front := startBalancer(t, program, slices.Repeat([]string{replica.URL}, 5))
+			for _, call := range []caller{jsonCaller(t, front.url), grpcCaller(t, front.grpcURL)} {
+				err := call(soon(t), "OpenSession", &v1.OpenSessionRequest{Numbered: true}, new(v1.OpenSessionResponse))
+				require.ErrorContains(t, err, "HandlerOptions.Authorize")
+			}
 		})
 	}
 }
