@@ -36,10 +36,7 @@ func MembersToRecord(s *state.State, uptime time.Duration) *record.KnownMembers 
 		if at, isKnown := s.EndsBy(address); isKnown && at <= uptime {
 			continue
 		}
-		known.Inherited[address] = 0
-		if w, isWaiting := s.Waits[address]; isWaiting && s.List.Err == nil {
-			known.Inherited[address] = max(s.List.AskedAt-w.WatchedSince, 0)
-		}
+		_, known.Inherited[address] = waitToRecord(s, address, uptime)
 	}
 	promised := s.Recent.From(list.Promised).ListedAt()
 	for _, m := range s.Sightings.Members() {
@@ -50,12 +47,7 @@ func MembersToRecord(s *state.State, uptime time.Duration) *record.KnownMembers 
 		c := *m.Cluster
 		c.Members = nil
 		member := record.KnownMember{Cluster: c, ID: m.ID, Address: m.Address, Age: uptime - listedAt, MayFound: m.MayFound}
-		if w, isWaiting := s.Waits[m.Address]; isWaiting {
-			member.MissingFor = max(uptime-w.Since, 1)
-			if s.List.Err == nil { // otherwise the gap began before the record
-				member.WatchedFor = max(s.List.AskedAt-w.WatchedSince, 0)
-			}
-		}
+		member.MissingFor, member.WatchedFor = waitToRecord(s, m.Address, uptime)
 		if at, isKnown := s.EndsBy(m.Address); isKnown {
 			member.EndsIn = max(at-uptime, 1)
 		}
@@ -63,6 +55,19 @@ func MembersToRecord(s *state.State, uptime time.Duration) *record.KnownMembers 
 	}
 	slices.SortFunc(known.Members, func(a, b record.KnownMember) int { return cmp.Compare(a.Address, b.Address) })
 	return known
+}
+
+// waitToRecord returns for how long the list has lacked an address, and for how much of that time the list was watched. Both are
+// 0 if the instance does not wait for the address.
+func waitToRecord(s *state.State, address string, uptime time.Duration) (missingFor, watchedFor time.Duration) {
+	w, isWaiting := s.Waits[address]
+	if !isWaiting {
+		return 0, 0
+	}
+	if s.List.Err == nil { // otherwise the gap began before the record
+		watchedFor = max(s.List.AskedAt-w.WatchedSince, 0)
+	}
+	return max(uptime-w.Since, 1), watchedFor
 }
 
 // membersThatMayResume returns the members that could resume without a promise from this instance, if it ended now
@@ -110,31 +115,32 @@ func RecordedMembers(r *record.Record, elapsed, uptime time.Duration) (members [
 }
 
 // RecordedWaits returns State.Waits and State.RecordedEnds for the members in r. Its other arguments are those of
-// RecordedMembers. The list may have named a member while no process ran. So that time is not watched, and a gap that hides
-// more than a cache could also voids the time before it.
+// RecordedMembers.
 func RecordedWaits(r *record.Record, elapsed, uptime time.Duration) (waits map[string]state.Wait, ends map[string]time.Duration) {
 	waits = make(map[string]state.Wait)
 	ends = make(map[string]time.Duration)
 	for address, watched := range r.Members().Inherited {
 		if watched > 0 {
-			w := state.Wait{Since: uptime - elapsed - watched, WatchedSince: uptime}
-			if elapsed <= timing.MaxAnswerAge {
-				w.WatchedSince -= watched
-			}
-			waits[address] = w
+			waits[address] = recordedWait(watched, watched, elapsed, uptime)
 		}
 	}
 	for _, m := range r.Members().Members {
 		if m.MissingFor > 0 {
-			w := state.Wait{Since: uptime - elapsed - m.MissingFor, WatchedSince: uptime}
-			if elapsed <= timing.MaxAnswerAge {
-				w.WatchedSince -= m.WatchedFor
-			}
-			waits[m.Address] = w
+			waits[m.Address] = recordedWait(m.MissingFor, m.WatchedFor, elapsed, uptime)
 		}
 		if m.EndsIn > 0 {
 			ends[m.Address] = uptime - elapsed + m.EndsIn
 		}
 	}
 	return waits, ends
+}
+
+// recordedWait is the reverse of waitToRecord. The list may have named the address while no process ran. So that time is not
+// watched, and a gap that hides more than a cache could also voids the time before it.
+func recordedWait(missingFor, watchedFor, elapsed, uptime time.Duration) state.Wait {
+	w := state.Wait{Since: uptime - elapsed - missingFor, WatchedSince: uptime}
+	if elapsed <= timing.MaxAnswerAge {
+		w.WatchedSince -= watchedFor
+	}
+	return w
 }
