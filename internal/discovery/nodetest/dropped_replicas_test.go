@@ -74,6 +74,22 @@ func TestDroppedReplicasStopBeforeANewClusterGrants(t *testing.T) {
 	}
 }
 
+// openTwoAndOne starts three voters, and waits until no cache explains a list that lacks them. The test will cut two of them off.
+func openTwoAndOne(t *testing.T) (d *testcluster.Cluster, cutOff []*testcluster.Node, survivor *testcluster.Node) {
+	d = testcluster.New(t, testcluster.Discover(3)).Up()
+	time.Sleep(30 * time.Second)
+	return d, slices.Clone(d.Nodes[:2]), d.Nodes[2]
+}
+
+// separate cuts the pods off from the others, which need not run.
+func separate(d *testcluster.Cluster, cutOff []*testcluster.Node, others ...*testcluster.Node) {
+	for _, in := range cutOff {
+		for _, other := range others {
+			d.Net.Partition(in.Host, other.Host)
+		}
+	}
+}
+
 // dropBehindPartition makes the list lack the pods. Their own lookups return the former list for a while, and then fail.
 func dropBehindPartition(d *testcluster.Cluster, cutOff []*testcluster.Node) {
 	former, dropped, droppedAt := testcluster.Addresses(d.Nodes...), testcluster.Addresses(cutOff...), time.Now()
@@ -91,9 +107,7 @@ func dropBehindPartition(d *testcluster.Cluster, cutOff []*testcluster.Node) {
 // The survivor has missed the voters once, and is down while the list names them again.
 func TestTimeWithoutAProcessDoesNotCountAsWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := testcluster.New(t, testcluster.Discover(3)).Up()
-		time.Sleep(30 * time.Second)
-		cutOff, survivor := slices.Clone(d.Nodes[:2]), d.Nodes[2]
+		d, cutOff, survivor := openTwoAndOne(t)
 		dropBehindPartition(d, cutOff)
 		time.Sleep(4 * time.Second)
 		d.Crash(survivor)
@@ -101,9 +115,7 @@ func TestTimeWithoutAProcessDoesNotCountAsWaiting(t *testing.T) {
 		time.Sleep(stopTime)
 
 		old := cutOff[0].Hold("name")
-		for _, in := range cutOff {
-			d.Net.Partition(in.Host, survivor.Host)
-		}
+		separate(d, cutOff, survivor)
 		dropBehindPartition(d, cutOff)
 		survivor.Start().Hold("name")
 		require.ErrorIs(t, old.Err(), quorumlock.ErrLost)
@@ -114,14 +126,9 @@ func TestReplacementOfTheSurvivorWaitsToo(t *testing.T) {
 	for _, isDroppedFirst := range []bool{true, false} {
 		t.Run(fmt.Sprint("dropped first: ", isDroppedFirst), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d := testcluster.New(t, testcluster.Discover(3)).Up()
-				time.Sleep(30 * time.Second)
-				cutOff, survivor := slices.Clone(d.Nodes[:2]), d.Nodes[2]
+				d, cutOff, survivor := openTwoAndOne(t)
 				old, fresh := cutOff[0].Hold("name"), d.Schedule()
-				for _, in := range cutOff {
-					d.Net.Partition(in.Host, survivor.Host)
-					d.Net.Partition(in.Host, fresh.Host)
-				}
+				separate(d, cutOff, survivor, fresh)
 				if isDroppedFirst {
 					dropBehindPartition(d, cutOff)
 				}
@@ -142,14 +149,9 @@ func TestReplacementOfTheSurvivorWaitsToo(t *testing.T) {
 
 func TestInheritedWaitSurvivesARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := testcluster.New(t, testcluster.Discover(3)).Up()
-		time.Sleep(30 * time.Second)
-		cutOff, survivor := slices.Clone(d.Nodes[:2]), d.Nodes[2]
+		d, cutOff, survivor := openTwoAndOne(t)
 		old, fresh := cutOff[0].Hold("name"), d.Schedule()
-		for _, in := range cutOff {
-			d.Net.Partition(in.Host, survivor.Host)
-			d.Net.Partition(in.Host, fresh.Host)
-		}
+		separate(d, cutOff, survivor, fresh)
 		start := time.Now()
 		dropBehindPartition(d, cutOff)
 		fresh.Start()
@@ -170,9 +172,7 @@ func TestReplicasStopAtOnceIfAllAreDropped(t *testing.T) {
 		time.Sleep(40 * time.Second)
 		all := slices.Clone(d.Nodes)
 		old, fresh := all[0].Hold("name"), d.Schedule()
-		for _, in := range all {
-			d.Net.Partition(in.Host, fresh.Host)
-		}
+		separate(d, all, fresh)
 		d.List.AnswerWith(func(*testcluster.Node) ([]string, error) { return testcluster.Addresses(fresh), nil })
 		fresh.Start().Hold("name")
 		require.ErrorIs(t, old.Err(), quorumlock.ErrLost)
