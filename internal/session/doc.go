@@ -28,7 +28,7 @@
 // Meanwhile renewal.go keeps the session alive, and local_lease.go expires it if the renewals fail. When a snapshot
 // replaces log entries, reconcile.go derives the missed effects from the state.
 //
-// clean_stop.go keeps the locks of running work through a shutdown.
+// clean_stop.go keeps the locks of running work through a shutdown, and time_for_work.go limits the wait for that work.
 //
 // During an overload, a LoadControl (load_control.go) holds back new work. No lease depends on it.
 //
