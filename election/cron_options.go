@@ -78,7 +78,7 @@ func (c *config) checkForCron() error {
 		name  string
 		isSet bool
 	}{
-		{"Retry", c.retry}, {"Value", c.value != ""}, {"Health", c.health.check != nil}, {"Grace", c.grace != 0},
+		{"Retry", c.retry}, {"Value", c.value != ""}, {"Health", len(c.health) > 0}, {"Grace", c.grace != 0},
 		{"OnIgnored", c.onStuck != nil}, {"Watchdog", c.stuckTerms != nil}, {"Yield", c.acceptYield != nil}, {"PreferNewest", c.preferNewest},
 		{"NoRetry", c.noRetry},
 	} {

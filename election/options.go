@@ -26,7 +26,7 @@ type Option func(*config)
 type config struct {
 	value        string
 	log          *slog.Logger
-	health       healthCheck
+	health       healthChecks
 	grace        time.Duration
 	onStuck      []func(*Term)
 	stuckTerms   []*sync.Map // for each Watchdog: *Term to election name, for stuck lead functions
@@ -103,8 +103,7 @@ func Logger(log *slog.Logger) Option {
 func Health(check func(ctx context.Context) error, interval time.Duration) Option {
 	return func(c *config) {
 		if check != nil {
-			earlier := c.health
-			c.health = healthCheck{check: check, interval: max(interval, time.Millisecond), earlier: &earlier}
+			c.health = append(c.health, healthCheck{check: check, interval: max(interval, time.Millisecond)})
 		}
 	}
 }

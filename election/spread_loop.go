@@ -57,7 +57,7 @@ func newSpreadLoop(call *spreadCall, keys func(context.Context) ([]string, error
 		keys:       newKeySet(call, lead),
 	}
 	l.reporter = &spreadReporter{spreadCall: call, membership: l.membership}
-	if call.health.check != nil {
+	if len(call.health) > 0 {
 		l.healthErr.Store(&ErrUnhealthy) // until the first check has passed
 	}
 	return l
