@@ -1,7 +1,7 @@
 // Command instances runs a service as identical processes, with no fixed addresses and no durable disks, and does to
 // them what Kubernetes does to a Deployment.
 //
-//	go run ./examples/instances          the whole story, about two minutes
+//	go run ./examples/instances          the whole story, about five minutes
 //	go run ./examples/instances -short   three instances and a rolling update
 //
 // The service is scaled to 1, 12, 2, 0 and 5 instances, updated, and recreated. Then one instance is killed, then three
