@@ -17,6 +17,7 @@ const idleThroughFault = "idle hold through a fault"
 
 // The cases of the spread. Those of the balance count each calm once.
 const (
+	unnumberedRenewed = "a session without numbers renews and releases a hold"
 	keyMoved          = "spread: a key is handed to another member"
 	keyLost           = "spread: a key is lost"
 	balanceReached    = "spread: the balance is reached after a fault"
@@ -56,6 +57,11 @@ func (n coverage) add(h *History) {
 	for _, c := range h.Claims { // three leases of four election timeouts
 		if c.Idle && c.relied() && c.Until-c.Granted > 12*h.Plan.Election && k.disturbed(c, c.Granted, c.Until, slotMoved) {
 			n[idleThroughFault]++
+		}
+	}
+	for _, c := range h.Claims {
+		if k.kind(c) == kindUnnumbered && c.Outcome == released && c.Prolonged > c.Granted {
+			n[unnumberedRenewed]++
 		}
 	}
 	for _, f := range h.Faults {

@@ -45,9 +45,6 @@ func (w *world) startHosted(p *process) {
 	l.hosted = s
 	open := map[string]any{"client": l.Name, "ttl_ms": s.ttl.Milliseconds(), "numbered": p.kind == kindNumbered}
 	a := s.repeat(l.dice, call{method: "OpenSession", body: open, earlier: p.kind == kindUnnumbered})
-	for a.needsNumbers() && pause(l.ctx, w.Election/8) { // an instance without a replica cannot act as an earlier release
-		a = s.repeat(l.dice, call{method: "OpenSession", body: open, earlier: true})
-	}
 	if a.Code != "" {
 		if w.ctx.Err() == nil {
 			w.surprise("%s: OpenSession: %s %s", l.Name, a.Code, a.Message)

@@ -22,7 +22,8 @@ const withoutVar = "QUORUMLOCK_WITHOUT"
 
 func TestSimulation(t *testing.T) {
 	t.Parallel()
-	simulate(t, testenv.Sized(t, 38, 10), play, newPlan, append(callCases(kindReplica, kindClient), idleThroughFault, string(earlyBreak), keyMoved, balanceAfterFault)...)
+	simulate(t, testenv.Sized(t, 38, 10), play, newPlan, append(callCases(kindReplica, kindClient), idleThroughFault, unnumberedRenewed,
+		string(earlyBreak), keyMoved, balanceAfterFault)...)
 }
 
 func TestRealReplicas(t *testing.T) {
