@@ -45,7 +45,7 @@ func (c *cluster) forward(p core.Pod) string {
 	lines := bufio.NewReader(output)
 	first, err := lines.ReadString('\n')
 	require.NoError(c, err, first)
-	go lines.WriteTo(io.Discard) // it prints a line for each connection
+	go func() { _, _ = lines.WriteTo(io.Discard) }() // it prints a line for each connection
 	address := regexp.MustCompile(`^Forwarding from (\S+)`).FindStringSubmatch(first)
 	require.NotNil(c, address, first)
 	return "http://" + address[1]
