@@ -77,11 +77,43 @@ func TestUnnumberedRepeatReportsAGrantAndEndsAWait(t *testing.T) {
 				require.Greater(s.T, g.Token, h.Token())
 			} else {
 				require.ErrorContains(s.T, err, numberedOpen)
-				require.Equal(s.T, []string{"owner-1"}, s.Claims("job"))
+				require.NoError(s.T, h.Release(s.Ctx)) // even a grant does not keep the claim
+				simtest.Elapse(2 * time.Second)
+				require.Empty(s.T, s.Claims("job"))
 			}
 			s.Pause(2, false)
 		})
 	}
+}
+
+// The wait would otherwise outlast its timeout, and become a hold that no call has reported.
+func TestUnnumberedRepeatThatHangsUpProlongsNoWait(t *testing.T) {
+	simtest.RunService(t, 1, func(s *simtest.Service) {
+		h, id := s.Hold("job"), s.Session("worker", false)
+		hangUpAt := func(ctx context.Context, replica uint64) {
+			s.Pause(replica, true)
+			defer s.Pause(replica, false)
+			ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+			defer cancel()
+			_, err := s.At(replica).Acquire(ctx, id, "job", time.Minute, simtest.Plain)
+			require.ErrorIs(s.T, err, context.DeadlineExceeded)
+		}
+		keepAlive := func(seconds int) {
+			for range seconds {
+				simtest.Elapse(time.Second)
+				_, err := s.At(1).KeepAlive(s.Ctx, id)
+				require.NoError(s.T, err)
+			}
+		}
+		hangUpAt(lockservice.ProbeAsEarlierRelease(s.Ctx), 2)
+		keepAlive(7)
+		require.Equal(s.T, []string{"owner-1", "worker"}, s.Claims("job"))
+		hangUpAt(s.Ctx, 3)
+		keepAlive(6)
+		require.NoError(s.T, h.Release(s.Ctx))
+		keepAlive(2)
+		require.Empty(s.T, s.Claims("job"))
+	})
 }
 
 // A replica that lags must not tell the caller that it lacks a hold which another replica has just reported.
