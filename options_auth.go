@@ -2,6 +2,7 @@ package quorumlock
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
@@ -36,13 +37,22 @@ func (o *Options) loadAuth(errorf func(string, ...any)) {
 	}
 }
 
-// checkPeerPort reports a peer port that would be open to other machines. With Discover, the instance also checks each
-// answer. Address counts even if Listen is loopback, because a proxy then forwards the other machines' connections.
+// checkPeerPort reports the first address that needs credentials which the process lacks. With Discover, the instance also
+// checks each answer. Address counts even if Listen is loopback, because a proxy then forwards the other machines' connections.
 func (o *Options) checkPeerPort(errorf func(string, ...any)) {
-	if err := o.auth.CheckAddress(o.Address); err != nil && o.Address != "" {
-		errorf("Address %w", err)
-	} else if err := o.auth.CheckAddress(o.Listen); err != nil && o.Listen != "" {
-		errorf("Listen %w", err)
+	for _, option := range []struct {
+		name      string
+		addresses []string
+	}{
+		{"Address", []string{o.Address}}, {"Listen", []string{o.Listen}}, {"in Peers,", o.Peers},
+		{"in Members,", slices.Sorted(maps.Values(o.Members))}, {"in Contacts,", slices.Sorted(maps.Values(o.Contacts))},
+	} {
+		for _, address := range option.addresses {
+			if err := o.auth.CheckAddress(address); err != nil && address != "" {
+				errorf("%s %w", option.name, err)
+				return
+			}
+		}
 	}
 }
 

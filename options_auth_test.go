@@ -100,12 +100,15 @@ func TestPrintedOptionsHideTheSecrets(t *testing.T) {
 func TestPeerPortNeedsCredentialsBeyondLoopback(t *testing.T) {
 	discover := func(context.Context) ([]string, error) { return nil, nil }
 	for want, o := range map[string]Options{
-		`Address "192.0.2.1:7000"`: {Discover: discover, Address: "192.0.2.1:7000"},
-		`Address "192.0.2.2:7000"`: {Discover: discover, Address: "192.0.2.2:7000", Listen: "127.0.0.1:7000"},
-		`Address "app-1:7000"`:     {Peers: []string{"app-1:7000"}, Address: "app-1:7000"},
-		`Listen ":7000"`:           {Discover: discover, Listen: ":7000"},
-		`Listen "[::]:7000"`:       {Peers: []string{"localhost:7000"}, Address: "localhost:7000", Listen: "[::]:7000"},
-		`Listen "0.0.0.0:7000"`:    {ReplicaID: 1, Join: true, Address: "127.0.0.1:7000", Listen: "0.0.0.0:7000"},
+		`Address "192.0.2.1:7000"`:  {Discover: discover, Address: "192.0.2.1:7000"},
+		`Address "192.0.2.2:7000"`:  {Discover: discover, Address: "192.0.2.2:7000", Listen: "127.0.0.1:7000"},
+		`Address "app-1:7000"`:      {Peers: []string{"app-1:7000"}, Address: "app-1:7000"},
+		`Listen ":7000"`:            {Discover: discover, Listen: ":7000"},
+		`Listen "[::]:7000"`:        {Peers: []string{"localhost:7000"}, Address: "localhost:7000", Listen: "[::]:7000"},
+		`Listen "0.0.0.0:7000"`:     {ReplicaID: 1, Join: true, Address: "127.0.0.1:7000", Listen: "0.0.0.0:7000"},
+		`in Peers, "app-2:7000"`:    {Peers: []string{"localhost:7000", "app-2:7000"}, Address: "localhost:7000"},
+		`in Members, "app-2:7000"`:  {ReplicaID: 1, Members: map[uint64]string{1: "localhost:7000", 2: "app-2:7000"}, Address: "localhost:7000"},
+		`in Contacts, "app-2:7000"`: {ReplicaID: 1, Join: true, Contacts: map[uint64]string{2: "app-2:7000"}, Address: "localhost:7000"},
 	} {
 		o.Dir = t.TempDir()
 		_, err := o.complete()

@@ -2,6 +2,7 @@ package discovery_test
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -82,5 +83,21 @@ func TestInstanceWithoutCredentialsStopsWhenItsListLeavesLoopback(t *testing.T) 
 		time.Sleep(5 * time.Second)
 		require.ErrorIs(t, n.Status().Err, quorumlock.ErrOptions)
 		require.Error(t, hold.Err())
+	})
+}
+
+func TestReplicaWithoutCredentialsDialsNoOtherMachine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, testcluster.Members(1))
+		o := c.Nodes[0].StartOptions()
+		o.Address, o.Members = "127.0.0.1:7000", map[uint64]string{1: "127.0.0.1:7000"}
+		n, sockets := openWithoutCredentials(t, o)
+		require.NoError(t, n.Ready(testenv.Within(t, time.Minute)))
+		before := sockets.Load()
+
+		require.NoError(t, n.Admin().AddReplica(testenv.Within(t, time.Minute), 2, c.NewAddress()))
+		time.Sleep(time.Minute)
+		require.Equal(t, before, sockets.Load())
+		require.Contains(t, fmt.Sprint(n.Status()), "is not a loopback address")
 	})
 }

@@ -123,6 +123,9 @@ func (r dialRace[T]) runAttempt(ctx context.Context, t *Transport, e *endpoint, 
 
 // connect opens one connection to target, and runs the handshakes until ctx ends.
 func (r dialRace[T]) connect(ctx context.Context, t *Transport, target string, connectTimeout time.Duration) (a attempt[T]) {
+	if err := t.cfg.Auth.CheckAddress(target); err != nil { // an operator or an earlier run may have added the address
+		return attempt[T]{err: err}
+	}
 	connectCtx, cancelConnect := context.WithTimeout(ctx, connectTimeout)
 	raw, err := t.cfg.Network.Dial(connectCtx, target)
 	cancelConnect()
