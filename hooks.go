@@ -2,6 +2,7 @@ package quorumlock
 
 import (
 	"context"
+	"log/slog"
 
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/node"
@@ -32,6 +33,7 @@ func init() {
 	}
 	link.CheckServing = func(n any) *link.NoReplicaError { return nodeImpl(n).CheckServing() }
 	link.Cluster = func(n any) string { return nodeImpl(n).SessionManager().Cluster } // the cluster's name
+	link.Logger = func(n any) *slog.Logger { return nodeImpl(n).SessionManager().Log }
 	// In the lock service, a replica hosts sessions: it keeps them on its callers' behalf. The next two hooks return
 	// the same object, which does that. NumberedHosting extends Hosting with sessions whose requests are numbered.
 	link.HostSessions = func(n any, caller *link.Caller) link.Hosting { return nodeImpl(n).LockService(caller) }

@@ -4,9 +4,13 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"connectrpc.com/connect"
 	"connectrpc.com/grpchealth"
@@ -116,7 +120,7 @@ func allowAll(context.Context, Access) error { return nil }
 // mutualTLS returns the configurations of a server, of a client that it trusts, and of a client without a certificate.
 func mutualTLS(t *testing.T) (server, trusted, anonymous *tls.Config) {
 	ca := authority(t, "ca")
-	own := []tls.Certificate{certificate(t, ca, testca.Hosts("127.0.0.1"))}
+	own := []tls.Certificate{certificate(t, ca, testca.URI(testca.Hosts("127.0.0.1"), "quorumlock://quorumlock/client/gateway"))}
 	return &tls.Config{Certificates: own, ClientCAs: pool(ca), ClientAuth: tls.VerifyClientCertIfGiven},
 		&tls.Config{RootCAs: pool(ca), Certificates: own}, &tls.Config{RootCAs: pool(ca)}
 }
@@ -157,4 +161,38 @@ func TestProxyAdmitsNoUnknownCaller(t *testing.T) {
 
 	toAuthorize := proxyTo(serveTo(t, NewHandler(node, HandlerOptions{Authorize: allowAll}), nil), nil)
 	require.NoError(t, describeAt(t, serveTo(t, seenFromAfar(toAuthorize), nil), nil))
+}
+
+func TestProxyLendsItsNameToNoUnknownCaller(t *testing.T) {
+	t.Parallel()
+	server, trusted, _ := mutualTLS(t)
+	showName := func(_ context.Context, a Access) error { return fmt.Errorf("client %q", a.Client) }
+	replica := NewHandler(testcluster.Single(t, quorumlock.Options{}), HandlerOptions{Authorize: showName})
+	proxy, err := NewProxy([]string{serveTo(t, seenFromAfar(replica), server)}, trusted)
+	require.NoError(t, err)
+	require.ErrorContains(t, describeAt(t, serveTo(t, proxy, nil), nil), `client "gateway"`)
+	require.ErrorContains(t, describeAt(t, serveTo(t, seenFromAfar(proxy), nil), nil), `client ""`)
+}
+
+func TestProxyNamesItsReplicasToNoUnknownCaller(t *testing.T) {
+	t.Parallel()
+	closed := testenv.FreeAddresses(t, 1)[0]
+	proxy, err := NewProxy([]string{closed}, nil)
+	require.NoError(t, err)
+	require.ErrorContains(t, describeAt(t, serveTo(t, proxy, nil), nil), closed)
+	require.EqualError(t, describeAt(t, serveTo(t, seenFromAfar(proxy), nil), nil), "unavailable: no replica answered the proxy")
+}
+
+func TestRefusalsAreLoggedOnceAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log testenv.Lines
+		c := testcluster.New(t, testcluster.Members(1), func(o *quorumlock.Options) { o.Logger = log.Logger() })
+		handler := NewHandler(c.Up().Nodes[0].Node, HandlerOptions{})
+		for range 90 {
+			r := httptest.NewRequest(http.MethodGet, quorumlockv1connect.LockServiceListProcedure, nil)
+			require.Equal(t, http.StatusForbidden, answerOf(handler, r).Code)
+			time.Sleep(time.Second)
+		}
+		require.Equal(t, 2, strings.Count(log.String(), errUnknownCaller.Error()))
+	})
 }

@@ -6,6 +6,8 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"sync/atomic"
+	"time"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
@@ -39,7 +41,8 @@ type HandlerOptions struct {
 // An Access describes an operation that a client requests. It is the argument of HandlerOptions.Authorize.
 type Access struct {
 	// Client is the NAME in the URI quorumlock://CLUSTER/client/NAME of the client's certificate. It is empty if the
-	// server has not verified a certificate, or if the certificate has no such URI. See
+	// server has not verified a certificate, or if the certificate has no such URI. It is also empty for a caller
+	// that NewProxy forwards without knowing it. See
 	// https://github.com/quorumlock/quorumlock/blob/main/docs/SECURITY.md#remote-clients.
 	Client string
 	Verb   Verb   // what the client wants to do
@@ -95,6 +98,8 @@ type handler struct {
 	options       HandlerOptions
 	mux           *http.ServeMux
 	requestMemory memoryLimit // bounds the memory of request bodies
+
+	refusalLoggedAt atomic.Pointer[time.Time]
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {

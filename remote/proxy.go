@@ -30,8 +30,8 @@ import (
 //
 // Replicas see the proxy's certificate, not the caller's. That certificate admits only the callers that NewHandler would
 // admit in the proxy's place: those on the proxy's machine, and those whose certificate the proxy's server has verified.
-// For other callers, the replicas need HandlerOptions.Authorize. Replicas receive the caller's headers, but credentials in
-// a URL replace the caller's Authorization header. NewProxy does not modify conf.
+// For other callers, the replicas need HandlerOptions.Authorize, and Access.Client is empty. Replicas receive the caller's
+// headers, but credentials in a URL replace the caller's Authorization header. NewProxy does not modify conf.
 //
 // Request bodies are bounded as in NewHandler.
 //
@@ -108,7 +108,7 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		defer cancel()
 	}
 	writeError := func(w http.ResponseWriter, _ *http.Request, err error) {
-		writeRPCError(w, r, proxyError(err))
+		writeRPCError(w, r, proxyError(err, isKnown(r)))
 	}
 	if !c.passthrough && r.Body != nil {
 		var err error
@@ -134,7 +134,8 @@ func rewriteRequest(r *httputil.ProxyRequest) {
 }
 
 // proxyError converts err to the error that the caller receives when there is no replica response to forward.
-func proxyError(err error) error {
+// Only a known caller learns the addresses of the replicas.
+func proxyError(err error, isCallerKnown bool) error {
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return newConnectError(connect.CodeResourceExhausted, quorumlockv1.Failure_REASON_INVALID, fmt.Errorf("the request is larger than %d bytes", maxRequestBytes))
 	}
@@ -144,5 +145,11 @@ func proxyError(err error) error {
 	if err == context.DeadlineExceeded { // the call's own deadline, not a dial timeout
 		return newConnectError(connect.CodeDeadlineExceeded, quorumlockv1.Failure_REASON_UNSPECIFIED, errors.New("no replica answered the proxy before the deadline"))
 	}
-	return newConnectError(connect.CodeUnavailable, quorumlockv1.Failure_REASON_NO_QUORUM, fmt.Errorf("no replica answered the proxy: %w", err))
+	noAnswer := errors.New("no replica answered the proxy")
+	if isCallerKnown {
+		noAnswer = fmt.Errorf("%w: %w", noAnswer, err)
+	} else if errors.Is(err, errMayHaveTakenEffect) {
+		noAnswer = fmt.Errorf("%w: %w", noAnswer, errMayHaveTakenEffect)
+	}
+	return newConnectError(connect.CodeUnavailable, quorumlockv1.Failure_REASON_NO_QUORUM, noAnswer)
 }

@@ -23,7 +23,10 @@ const (
 	maxRetryWindows = 25                     // how many retry windows a long-lived call (such as Acquire or Watch) gets
 )
 
-var errUnresponsive = errors.New("the replica does not respond to probes, but other replicas do")
+var (
+	errUnresponsive       = errors.New("the replica does not respond to probes, but other replicas do")
+	errMayHaveTakenEffect = errors.New("the call may have taken effect")
+)
 
 // A proxyCall is one RPC that the proxy forwards. It may take several attempts on different replicas.
 type proxyCall struct {
@@ -143,7 +146,7 @@ func (f *failover) handleResult(a *attempt) bool {
 	c.pool.markFailing(a.upstream)
 	if !c.retryable && a.connected.Load() {
 		if a.err != nil {
-			a.err = fmt.Errorf("%w; the call may have taken effect", a.err)
+			a.err = fmt.Errorf("%w; %w", a.err, errMayHaveTakenEffect)
 		}
 		return true
 	}

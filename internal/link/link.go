@@ -5,6 +5,7 @@ package link
 
 import (
 	"context"
+	"log/slog"
 )
 
 // A Stream carries frames between a client and a replica, whole and in order. At most one Send and one Receive may be
@@ -75,3 +76,6 @@ var CheckQuotas func(quotas any) error
 
 // Cluster returns the name of node's cluster.
 var Cluster func(node any) string
+
+// Logger returns node's logger, which never blocks.
+var Logger func(node any) *slog.Logger

@@ -147,10 +147,7 @@ func TestBehindBalancer(t *testing.T) {
 func TestRefusalPassesABalancer(t *testing.T) {
 	t.Parallel()
 	handler := remote.NewHandler(testcluster.Single(t, quorumlock.Options{}), remote.HandlerOptions{})
-	replica := serveStreams(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		r.Header.Set("X-Forwarded-For", "192.0.2.1")
-		handler.ServeHTTP(w, r)
-	}), 0)
+	replica := serveStreams(t, handler, 0) // the balancers' files must make their callers count as remote
 	for _, program := range []string{"haproxy", "nginx"} {
 		t.Run(program, func(t *testing.T) {
 			testenv.Program(t, program)
