@@ -147,6 +147,11 @@ func (h *handler) route(resp *responder, name string) error {
 	kind, isAction := actionKinds[name]
 	p, isPage := pages[name]
 	methods := []string{http.MethodGet, http.MethodHead}
+	if !resp.mayRead && h.opts.Authorize == nil {
+		return &httpError{http.StatusForbidden, "This dashboard serves only callers that connect to localhost, without a proxy. " +
+			"In Kubernetes, use kubectl port-forward. " +
+			"To admit others, the application must set Authorize in dashboard.Options, and allow dashboard.Read."}
+	}
 	if !h.hostAllowed(resp.r.Host) {
 		return &httpError{http.StatusMisdirectedRequest, fmt.Sprintf("The host %.64q is not allowed. "+
 			"To allow it, add it to dashboard.Options.AllowedHosts.", resp.r.Host)}

@@ -11,19 +11,14 @@ import (
 	"time"
 )
 
-// authorizeRead decides whether a client on another machine may read.
+// authorizeRead asks Options.Authorize whether a client on another machine may read.
 func (h *handler) authorizeRead(r *http.Request) error {
-	if h.opts.Authorize == nil {
-		return &httpError{http.StatusForbidden, "Only this machine may read the dashboard, and not through a proxy. " +
-			"Connect to localhost, as with kubectl port-forward. " +
-			"To admit other readers, the application must set Authorize in dashboard.Options, and allow dashboard.Read."}
-	}
 	a := Action{Kind: Read}
 	if h.opts.User != nil {
 		a.By = h.opts.User(r)
 	}
 	if err := h.opts.Authorize(r, a); err != nil {
-		return &httpError{http.StatusForbidden, "Not allowed to read from another machine: " + err.Error()}
+		return &httpError{http.StatusForbidden, "Not allowed to read from another machine (dashboard.Read): " + err.Error()}
 	}
 	return nil
 }

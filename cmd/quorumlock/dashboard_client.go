@@ -130,7 +130,7 @@ func (dc *dashboardClient) send(ctx context.Context, method string, base *url.UR
 	}
 	isRefusal := resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden
 	if isRefusal && len(dc.headers) == 0 && base.User == nil {
-		hint = ". The tool has sent no token: to send one, set " + headerVar + "='Authorization: Bearer TOKEN'"
+		hint = ". If the dashboard accepts a token, set " + headerVar + "='Authorization: Bearer TOKEN'"
 	}
 	if hint != "" {
 		reason = strings.TrimSuffix(reason, ".")

@@ -69,7 +69,7 @@ func TestRefusedReaderLearnsHowToSendAToken(t *testing.T) {
 
 			code, out, errs = tried(t, command, "-url", guarded.URL)
 			require.NotZero(t, code, command)
-			require.Contains(t, out+errs, "wrong token. The tool has sent no token: to send one, set QUORUMLOCK_HEADER", command)
+			require.Contains(t, out+errs, "wrong token. If the dashboard accepts a token, set QUORUMLOCK_HEADER", command)
 		}
 		code, _, errs := tried(t, "locks", "-url", guarded.URL, "-header", "Authorization: Bearer right")
 		require.Zero(t, code, errs)
