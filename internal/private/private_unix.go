@@ -75,7 +75,7 @@ func Restrict(path string) {
 }
 
 // RestrictIfDedicated is Restrict for a directory that the user has named, which may be a link. It leaves the directory alone
-// if others may need it: if it is a mount point, is sticky like /tmp, or has an entry for which isOwnEntry is false.
+// if others may need it: if it is the root of a file system, is sticky like /tmp, or has an entry for which isOwnEntry is false.
 func RestrictIfDedicated(dir string, isOwnEntry func(name string) bool) {
 	dir, err := filepath.EvalSymlinks(dir)
 	if err != nil {
