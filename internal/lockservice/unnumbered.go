@@ -60,8 +60,15 @@ var ErrPossibleDuplicate = fmt.Errorf("%w: the request was delayed, and could un
 func (ac *acquireCall) acquireByName(ctx context.Context, holdsOnly bool) (link.Grant, error) {
 	op := wire.AcquireWithOptions
 	if holdsOnly {
-		if err := ac.requireHold(ctx); err != nil {
+		if err := ac.requireClaim(ctx); err != nil {
 			return link.Grant{}, err
+		}
+		if ac.currentClaim().token == 0 {
+			// Only the latest call to request a wait can end it at once. That request prolongs the wait, so the cancel
+			// must follow even if the caller hangs up.
+			var cancel context.CancelFunc
+			ctx, cancel = ac.srv.Clock.WithTimeout(context.WithoutCancel(ctx), ac.session.ttl)
+			defer cancel()
 		}
 		if ac.group.FeatureLevel() >= lockfsm.LevelForNumberedRequests { // a log of a lower level has no such command
 			op = wire.Rejoin
@@ -87,21 +94,16 @@ func (ac *acquireCall) acquireByName(ctx context.Context, holdsOnly bool) (link.
 	return link.Grant{}, ac.claimEndedError()
 }
 
-// requireHold fails with ErrPossibleDuplicate if the session does not hold the name. It cancels a wait without requesting
-// it again, since that would prolong the wait if the caller then hung up.
-func (ac *acquireCall) requireHold(ctx context.Context) error {
-	if ac.currentClaim().seq == 0 { // another replica may have just made the claim
-		if err := ac.group.ReadBarrier(ctx); err != nil {
-			return err
-		}
+// requireClaim fails with ErrPossibleDuplicate if the session has no claim on the name. It catches up first, since
+// another replica may have just made the claim.
+func (ac *acquireCall) requireClaim(ctx context.Context) error {
+	if ac.currentClaim().seq != 0 {
+		return nil
 	}
-	if claim := ac.currentClaim(); claim.seq != 0 && claim.token == 0 {
-		ac.proposed.requestSeq = claim.seq
-		if err := ac.cancelWait(ctx); err != nil {
-			return ac.acquireError(err)
-		}
+	if err := ac.group.ReadBarrier(ctx); err != nil {
+		return err
 	}
-	if ac.currentClaim().token == 0 {
+	if ac.currentClaim().seq == 0 {
 		return ErrPossibleDuplicate
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -21,20 +22,29 @@ type serviceAnswer struct {
 	Session       string `json:"session_id"`
 	Token         string
 	Granted       bool
+	Lock          struct{ Waiters []any }
 	Code, Message string
+}
+
+func (r *replica) postToService(method, format string, args ...any) (a serviceAnswer, err error) {
+	client := http.Client{Timeout: testenv.Patience}
+	response, err := client.Post("http://"+r.ClientAddress+"/quorumlock.v1.LockService/"+method, "application/json",
+		strings.NewReader(fmt.Sprintf(format, args...)))
+	if err != nil {
+		return a, err
+	}
+	defer response.Body.Close()
+	err = json.NewDecoder(response.Body).Decode(&a)
+	return a, err
 }
 
 // callService repeats a call of the lock service until the process serves or refuses it.
 func (r *replica) callService(t *testing.T, method, format string, args ...any) (a serviceAnswer) {
 	t.Helper()
-	client := http.Client{Timeout: testenv.Patience}
 	testenv.Eventually(t, r.name+" answers "+method, func() bool {
-		response, err := client.Post("http://"+r.ClientAddress+"/quorumlock.v1.LockService/"+method, "application/json",
-			strings.NewReader(fmt.Sprintf(format, args...)))
+		var err error
+		a, err = r.postToService(method, format, args...)
 		require.NoError(t, err)
-		defer response.Body.Close()
-		a = serviceAnswer{}
-		require.NoError(t, json.NewDecoder(response.Body).Decode(&a))
 		return a.Code != "unavailable" && a.Code != "deadline_exceeded"
 	})
 	return a
@@ -92,6 +102,31 @@ func TestUnnumberedSessionOutlastsUpdateAndRollback(t *testing.T) {
 	c[0].restart(t, current)
 	require.Empty(t, c[0].callService(t, "Release", claimByName, session, "held").Code)
 	c[1].requireSees(c[2].acquire("held"))
+}
+
+// A caller that has been refused must not get the lock later, through a call that it has given up.
+func TestUnnumberedRepeatEndsAWaitAtAnOldReplica(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, protocol.Replica{Groups: 1}, 1, 2, 3)
+	old, updated := c[0], c[2]
+	c.start(t, d59d7776)
+	c.awaitMaxLevel()
+	updated.restart(t, current)
+	updated.acquire("held")
+	session := old.callService(t, "OpenSession", openUnnumbered, 3_600_000).Session
+	var waited serviceAnswer
+	var call errgroup.Group
+	call.Go(func() (err error) {
+		waited, err = old.postToService("Acquire", `{"session_id":%q,"name":"held","wait_ms":600000}`, session)
+		return err
+	})
+	waiters := func() []any { return updated.callService(t, "Describe", `{"name":"held"}`).Lock.Waiters }
+	testenv.Eventually(t, "the call waits", func() bool { return len(waiters()) == 1 })
+
+	requireNeedsNumbers(t, updated.callService(t, "Acquire", claimByName, session, "held"))
+	require.Empty(t, waiters())
+	require.NoError(t, call.Wait())
+	require.False(t, waited.Granted)
 }
 
 // An instance without a replica forwards its calls. The session is refused if either end is updated.
