@@ -127,7 +127,8 @@ func servicePage(ctx context.Context, n *quorumlock.Node, after string) (names [
 	r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/quorumlock.v1.LockService/List", bytes.NewReader(body))
 	r.Header.Set("Content-Type", "application/json")
 	w := httptest.NewRecorder()
-	remote.NewHandler(n, remote.HandlerOptions{}).ServeHTTP(w, r)
+	allowAll := func(context.Context, remote.Access) error { return nil } // without a connection, the caller is not local
+	remote.NewHandler(n, remote.HandlerOptions{Authorize: allowAll}).ServeHTTP(w, r)
 	if w.Code != http.StatusOK {
 		return nil, fmt.Errorf("status %d: %s", w.Code, w.Body)
 	}

@@ -116,7 +116,6 @@ func TestBehindBalancer(t *testing.T) {
 			cluster := testcluster.Locktest(t, locktest.Config{Options: func(o *quorumlock.Options) {
 				o.ElectionTimeout = 2 * time.Second // a replica ends all waits if a busy machine delays its leader for longer
 			}})
-			allowAll := remote.HandlerOptions{Authorize: func(context.Context, remote.Access) error { return nil }}
 			freezers, servers := make(map[uint64]*freezer), make(map[uint64]*httptest.Server)
 			var urls []string
 			for _, id := range cluster.Replicas() {
@@ -142,6 +141,9 @@ func TestBehindBalancer(t *testing.T) {
 		})
 	}
 }
+
+// allowAll admits the callers behind a balancer.
+var allowAll = remote.HandlerOptions{Authorize: func(context.Context, remote.Access) error { return nil }}
 
 // A caller without credentials learns the remedy in every protocol.
 func TestRefusalPassesABalancer(t *testing.T) {
@@ -193,7 +195,7 @@ func requireWatchSeesClient(t *testing.T, clientURLs []string, watchURL string) 
 func TestWatchBehindPlainNginx(t *testing.T) {
 	t.Parallel()
 	testenv.Program(t, "nginx")
-	replica := serveStreams(t, remote.NewHandler(testcluster.Single(t, quorumlock.Options{}), remote.HandlerOptions{}), 0).URL
+	replica := serveStreams(t, remote.NewHandler(testcluster.Single(t, quorumlock.Options{}), allowAll), 0).URL
 	front := testenv.FreeAddresses(t, 1)[0]
 	startNginx(t, fmt.Sprintf("events {} http { server { listen %s; location / { proxy_pass %s; } } }", front, replica), front)
 	requireWatchSeesClient(t, []string{replica}, "http://"+front)

@@ -159,7 +159,7 @@ func (w *worker) run(ctx context.Context) error {
 	} else {
 		err = w.open(quorumlock.Options{
 			Address: w.cfg.Members[w.cfg.ID], Dir: w.cfg.Dir,
-			Cluster: "torture", Groups: w.cfg.Groups, Owner: owner,
+			Cluster: "torture", Groups: w.cfg.Groups, Owner: owner, AllowPlaintext: true, // only the workers are on their network
 			SessionTTL: sessionTTL, ElectionTimeout: w.cfg.ElectionTimeout, Logger: log,
 			OnFatal: func(err error) { log.Error("fatal", "err", err) },
 		})
@@ -202,7 +202,8 @@ func (w *worker) serve() error {
 	if err != nil {
 		return err
 	}
-	server := &http.Server{Handler: remote.NewHandler(w.node, remote.HandlerOptions{}), Protocols: remote.Protocols()}
+	allowAll := func(context.Context, remote.Access) error { return nil } // only the workers are on their network
+	server := &http.Server{Handler: remote.NewHandler(w.node, remote.HandlerOptions{Authorize: allowAll}), Protocols: remote.Protocols()}
 	go func() { w.tell(report{What: reportBroken, Text: server.Serve(l).Error()}) }()
 	return nil
 }
