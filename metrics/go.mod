@@ -5,7 +5,7 @@ go 1.27.0
 require (
 	github.com/prometheus/client_golang v1.25.0
 	github.com/prometheus/client_model v0.6.3
-	github.com/quorumlock/quorumlock v0.0.0-20270108164445-69e492c9bb01
+	github.com/quorumlock/quorumlock v0.0.0-20270108170725-117cd10ca96a
 	github.com/stretchr/testify v1.12.1
 )
 

@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/cespare/xxhash/v2 v2.3.0
-	github.com/quorumlock/quorumlock v0.0.0-20270108164445-69e492c9bb01
+	github.com/quorumlock/quorumlock v0.0.0-20270108170725-117cd10ca96a
 	github.com/redis/rueidis v1.0.80
 	github.com/stretchr/testify v1.12.1
 )

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorumlock/adapters/robfigcron
 go 1.27.0
 
 require (
-	github.com/quorumlock/quorumlock v0.0.0-20270108164445-69e492c9bb01
+	github.com/quorumlock/quorumlock v0.0.0-20270108170725-117cd10ca96a
 	github.com/robfig/cron/v3 v3.0.1
 	github.com/stretchr/testify v1.12.1
 )
