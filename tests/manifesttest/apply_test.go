@@ -28,8 +28,8 @@ var manifestChanges = []struct {
 	{"the last release is updated without a secret", 3, (*deployment).updateWithoutSecret},
 	{"a secret is turned on, rotated and turned off", 2, (*deployment).changeSecret},
 	{"the cluster is renamed", 1, (*deployment).rename},
-	{"the released manifest is applied over a Deployment without the library", 3, func(d *deployment) { d.Log(d.applyOverExisting(d.releasedManifest(unnamedRelease))) }},
-	{"the released manifest is applied after a wrong image", 2, func(d *deployment) { d.Log(d.applyAfterWrongImage(d.releasedManifest(unnamedRelease))) }},
+	{"the released manifest is applied over a Deployment without the library", 3, func(d *deployment) { d.Log(d.applyOverExisting(d.oldManifestForNewImage())) }},
+	{"the released manifest is applied after a wrong image", 2, func(d *deployment) { d.Log(d.applyAfterWrongImage(d.oldManifestForNewImage())) }},
 	{"a service that locks first is installed", 2, (*deployment).install},
 	{"its installation is stuck beside pods without the library", 1, (*deployment).installWhenStuck},
 	{"its installation is stuck after a wrong image", 1, (*deployment).installAfterWrongImage},
@@ -57,6 +57,11 @@ func (d *deployment) manifest() string {
 
 func (d *deployment) releasedManifest(release string) string {
 	return d.releasedFile(release, "deployment.yaml")
+}
+
+// oldManifestForNewImage returns a released manifest that has no secret, with the changelog's step for that case.
+func (d *deployment) oldManifestForNewImage() string {
+	return d.edit(d.releasedManifest(unnamedRelease), ` env:\n`, " env:\n"+allowPlaintext)
 }
 
 func (c *cluster) releasedFile(release, name string) string {
