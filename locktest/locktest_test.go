@@ -370,7 +370,8 @@ func testPausedHolderLosesItsLock(t *testing.T) {
 	require.ErrorIs(t, h.Err(), quorumlock.ErrLost)
 	require.Greater(t, next.Token(), h.Token())
 	c.Resume(leader)
-	_, err = c.Node(leader).TryAcquire(soon(t), "x")
+	// TryAcquire would not wait for the resumed node to find the new leader.
+	_, err = c.Node(leader).Acquire(testenv.Within(t, 10*time.Second), "x")
 	require.ErrorIs(t, err, quorumlock.ErrHeld)
 	require.NoError(t, next.Validate(soon(t)))
 }
