@@ -107,7 +107,10 @@ type SpreadStats struct {
 	Keys       int // the keys in this process's list, except those whose function has returned election.ErrStop
 	Leading    int // the keys whose lock this process holds, including those that are failing
 	Failing    int // the keys whose function has failed in this process, and has not run for long since
-	Leaderless int // the keys in this process's list that no process has held for some seconds
+	Leaderless int // the keys in this process's list that no process of the spread has held for some seconds
+	// DeadlyKey names a key of this process that seems to kill the processes that run it: three or more have died soon
+	// after they started it. Of several such keys, it is the one with the most deaths. It is usually empty.
+	DeadlyKey string
 	// ListFailing reports that the last call for the list of keys has failed, hangs or was refused.
 	ListFailing bool
 	// Failures counts the terms that were lost, or that an error or a panic of the function ended.

@@ -28,14 +28,14 @@ const (
 	NoList      State = "no_list"     // it has not read its list of keys yet
 	NoWatch     State = "no_watch"    // its watch of the locks is refused
 	Unhealthy   State = "unhealthy"   // its health check fails
+	Failing     State = "failing"     // its keys have failed although keys work elsewhere, so it only tries one now and then
 	Stopping    State = "stopping"    // it is giving its keys away
 )
 
 // Accepts reports whether a member in this state takes keys.
 func (s State) Accepts() bool { return s == Established || s == New || s == Restarted }
 
-// A Report is what a member publishes as the value of the shared lock. The other members read State and Keys. The
-// remaining fields are for operators.
+// A Report is what a member publishes as the value of the shared lock. The names of keys are only for operators.
 type Report struct {
 	State State `json:"state"`
 	// Keys is the length of the member's list.
@@ -47,6 +47,10 @@ type Report struct {
 	// first few.
 	Leaderless     int      `json:"leaderless,omitempty"`
 	LeaderlessKeys []string `json:"leaderless_keys,omitempty"`
+	// ListFailing says that the member's last call for its list has failed, or hangs.
+	ListFailing bool `json:"list_failing,omitempty"`
+	// Records counts the locks that the member's session holds for a [Record], and so not for a key.
+	Records int `json:"records,omitempty"`
 }
 
 // MaxNamedKeys is the most keys that a Report names in each of its lists.
