@@ -7,6 +7,7 @@ import (
 	"hash/fnv"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
@@ -69,10 +70,11 @@ func NewList(prefix string, keys []string) (*List, error) {
 		return nil, check.Invalid("list", fmt.Sprintf("of %d keys", len(keys)), fmt.Sprintf("must have at most %d keys", MaxKeys))
 	}
 	var problems problemList
+	rules := newKeyRules(prefix)
 	valid := make([]hashedKey, 0, len(keys))
 	for _, key := range keys {
-		if err := checkKey(prefix, key); err != nil {
-			problems.add(err)
+		if rule := rules.brokenBy(key); rule != "" {
+			problems.add(key, rule)
 			continue
 		}
 		valid = append(valid, hashed(key))
@@ -81,26 +83,35 @@ func NewList(prefix string, keys []string) (*List, error) {
 	for i := 1; i < len(valid); i++ {
 		isFirstRepeat := valid[i] == valid[i-1] && (i == 1 || valid[i] != valid[i-2])
 		if isFirstRepeat {
-			problems.add(check.Invalid("key", check.Quote(valid[i].key), "is repeated, and runs only once"))
+			problems.add(valid[i].key, "is repeated, and runs only once")
 		}
 	}
 	return &List{keys: slices.Compact(valid)}, problems.err()
 }
 
-func checkKey(prefix, key string) error {
-	name := prefix + key
-	var rule string
-	switch {
-	case key == "" || check.Name(name) != nil:
-		rule = fmt.Sprintf("must be 1 to %d bytes of UTF-8", wire.MaxName-len(prefix))
-	case strings.HasSuffix(name, LockSuffix):
-		rule = fmt.Sprintf("must not end with %q", LockSuffix)
-	case shard.IsFast(name) || check.Lockable(name) != nil:
-		rule = "must not complete the prefix to a name of the fast tier"
-	default:
-		return nil
+// keyRules checks the keys of one prefix. Every key of a list may be invalid and of any length, so a check builds no error,
+// and reads a key only if its length is valid.
+type keyRules struct {
+	prefix     string
+	lengthRule string
+}
+
+func newKeyRules(prefix string) keyRules {
+	return keyRules{prefix, fmt.Sprintf("must be 1 to %d bytes of UTF-8", wire.MaxName-len(prefix))}
+}
+
+// brokenBy returns the rule that a key breaks, or "" if the key is valid.
+func (r keyRules) brokenBy(key string) string {
+	if key == "" || len(r.prefix)+len(key) > wire.MaxName || !utf8.ValidString(key) {
+		return r.lengthRule
 	}
-	return check.Invalid("key", check.Quote(key), rule)
+	switch name := r.prefix + key; {
+	case strings.HasSuffix(name, LockSuffix):
+		return `must not end with "` + LockSuffix + `"`
+	case shard.IsFast(name) || strings.HasPrefix(name, shard.OwnershipLockPrefix):
+		return "must not complete the prefix to a name of the fast tier"
+	}
+	return ""
 }
 
 // Len returns the number of keys. A nil List is empty.
@@ -133,10 +144,10 @@ type problemList struct {
 	count int
 }
 
-func (p *problemList) add(err error) {
+func (p *problemList) add(key, rule string) {
 	p.count++
 	if len(p.first) < MaxNamedKeys {
-		p.first = append(p.first, err.Error())
+		p.first = append(p.first, check.Invalid("key", check.Quote(key), rule).Error())
 	}
 }
 
