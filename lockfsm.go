@@ -57,10 +57,10 @@ func (n *Node) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[Lo
 // Watch starts with a snapshot. Each EventSnapshot shows a few of the locks in use. Once a lock has been shown, its
 // changes are reported too, even while the snapshot continues. EventSynced marks the end of the snapshot.
 //
-// A change wakes only the watchers of its lock. The node buffers the last 16,384 changes of watched locks, shared by all
-// watchers. If a change leaves that buffer before its watcher has read it, or the replica receives a Raft snapshot, the
-// watcher gets EventMissed and a new snapshot, so no change is skipped silently. The buffer costs nothing while there
-// are no watchers.
+// A change wakes only the watchers of its lock. The node buffers the changes of watched locks, shared by all watchers. A
+// watcher may fall behind by 16,384 of them, or by four for each lock in use if that is more and takes at most about
+// 128 MiB. If it falls further behind, or the replica receives a Raft snapshot, the watcher gets EventMissed and a new
+// snapshot, so no change is skipped silently. The buffer costs nothing while there are no watchers.
 //
 // A client (a node without a replica) watches through the replica that it is connected to. If the connection breaks,
 // Watch continues on another replica, with EventMissed and a new snapshot.

@@ -13,56 +13,67 @@ import (
 )
 
 const (
-	// RetainedChanges is how many changes are retained for watchers: about a tenth of a second's worth on a busy
-	// cluster.
+	// RetainedChanges is how far a watcher may fall behind while few locks are in use: about a tenth of a second's worth
+	// of changes on a busy cluster.
 	RetainedChanges = 1 << 14
+	// retainedPerLock is how far a watcher may fall behind for each lock in use, if that is further. A new snapshot
+	// therefore never has more locks than the watcher has missed changes. And every lock can pass to a waiter at once,
+	// which takes three changes.
+	retainedPerLock = 4
+	// maxRetainedBytes bounds the changes of all groups, once they are more than RetainedChanges.
+	maxRetainedBytes = 128 << 20
+	// changeBytes is the approximate size of a change without its name, value, note and permits.
+	changeBytes = 128
 	// SegmentSize is the number of changes in a segment, and so the most that are converted to events at once.
 	SegmentSize = 1 << 9
 	// typicalNameLen is the initial buffer capacity for each name, in bytes.
 	typicalNameLen = 64
 )
 
-// A changeLog is a ring buffer of one group's latest lock changes, numbered in sequence, for watchers. The goroutine
+// A changeLog is a queue of one group's latest lock changes, numbered in sequence, for watchers. The goroutine
 // that applies entries records each change once, compactly, at a cost that is independent of the number of watchers.
 // The first watcher to read a change converts it to an event that all others share, so an extra watcher costs little.
 // A change wakes only the watchers of its lock, and is not recorded if there are none.
+//
+// The log grows beyond minRetained only while a watcher has yet to read its oldest changes.
 type changeLog struct {
-	maxRetained uint64 // number of changes retained, a multiple of SegmentSize
+	minRetained uint64 // this group's part of RetainedChanges, a multiple of SegmentSize
+	maxBytes    int    // this group's part of maxRetainedBytes
 	watchers    atomic.Int32
-	next        atomic.Uint64 // sequence number of the next change; written with mu held
 
-	mu            sync.Mutex // guards ring, tail and subscriptions; acquired after the state machine's lock
-	ring          []segment  // indexed by ringIndex; nil while there are no watchers
-	tail          *segment   // the segment being appended to
+	mu            sync.Mutex // guards the fields below; acquired after the state machine's lock
+	segments      []*segment // consecutive, oldest first; nil while there are no watchers
+	tail          *segment   // the last segment, which is being appended to
+	bytes         int        // of all segments
+	maxBehind     uint64     // how far a watcher may fall behind, as of the last entry
 	subscriptions subscriptionIndex
 
 	decodeMu sync.Mutex       // guards decoded and scratch; acquired before the state machine's lock and mu
-	decoded  []decodedSegment // indexed like ring
+	decoded  []decodedSegment // a cache, indexed by segment number modulo its length
 	scratch  segment          // copy of the records being decoded
 }
 
-// retainedPerGroup divides RetainedChanges among the groups, but gives each at least four segments.
-func retainedPerGroup(groups int) uint64 {
-	return max(RetainedChanges/SegmentSize/uint64(groups), 4) * SegmentSize
+// shareAmong gives the log its part of the limits, which all groups share. Each gets at least four segments.
+func (c *changeLog) shareAmong(groups int) {
+	c.minRetained = max(RetainedChanges/SegmentSize/uint64(groups), 4) * SegmentSize
+	c.maxBytes = maxRetainedBytes / groups
 }
 
-// ringIndex returns the position in the ring of the segment that starts at sequence number first. The ring holds the
-// retained segments plus the tail.
-func (c *changeLog) ringIndex(first uint64) uint64 {
-	return first / SegmentSize % (c.maxRetained/SegmentSize + 1)
-}
+// minSegments returns the number of segments that hold minRetained changes and the tail.
+func (c *changeLog) minSegments() int { return int(c.minRetained/SegmentSize) + 1 }
 
-// addWatchers adjusts the number of watchers by delta and returns the result. The ring is allocated only while there
+// addWatchers adjusts the number of watchers by delta and returns the result. The log takes memory only while there
 // are watchers. The caller must hold c.decodeMu and the state machine's lock.
 func (c *changeLog) addWatchers(delta int) (watchers int32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	watchers = c.watchers.Add(int32(delta))
 	if watchers == 0 {
-		c.ring, c.tail, c.decoded, c.scratch = nil, nil, nil, segment{}
-	} else if c.ring == nil {
-		c.ring, c.decoded = make([]segment, c.maxRetained/SegmentSize+1), make([]decodedSegment, c.maxRetained/SegmentSize+1)
-		c.startSegment(c.next.Load())
+		c.segments, c.tail, c.bytes = nil, nil, 0
+		c.decoded, c.scratch = nil, segment{}
+	} else if c.segments == nil {
+		c.decoded = make([]decodedSegment, c.minSegments())
+		c.startSegment(0)
 	}
 	return watchers
 }
@@ -79,36 +90,56 @@ func (c *changeLog) unsubscribe(s *subscription) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.subscriptions.remove(s)
+	c.trim(c.minSegments())
 }
 
 // takeUnread returns a range that contains the subscription's unread changes, and marks them as read. The range may
-// also contain the changes of other watchers.
+// also contain the changes of other watchers. The watcher must be done with the last range that it took.
 func (c *changeLog) takeUnread(s *subscription) changeRange {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return s.takeUnread()
+	unread := s.takeUnread()
+	c.subscriptions.setReading(s, unread)
+	return unread
 }
 
-// startSegment starts a new tail at the first segment boundary at or after seq. The caller must hold c.mu.
-func (c *changeLog) startSegment(seq uint64) {
-	k := (seq + SegmentSize - 1) / SegmentSize
-	c.tail = &c.ring[c.ringIndex(k*SegmentSize)]
-	clear(c.tail.extras)
-	if c.tail.records == nil {
-		c.tail.records, c.tail.names = make([]changeRecord, 0, SegmentSize), make([]byte, 0, SegmentSize*typicalNameLen)
+// startSegment starts a new tail at sequence number first, a multiple of SegmentSize. The caller must hold c.mu.
+func (c *changeLog) startSegment(first uint64) {
+	s := c.trim(c.minSegments() - 1)
+	if s == nil {
+		s = &segment{records: make([]changeRecord, 0, SegmentSize), names: make([]byte, 0, SegmentSize*typicalNameLen)}
 	}
-	*c.tail = segment{k * SegmentSize, c.tail.records[:0], c.tail.names[:0], c.tail.sessions[:0], c.tail.extras[:0]}
-	c.next.Store(c.tail.first)
+	clear(s.extras)
+	*s = segment{first: first, records: s.records[:0], names: s.names[:0], sessions: s.sessions[:0], extras: s.extras[:0]}
+	c.segments = append(c.segments, s)
+	c.tail = s
 }
 
-// beginAppend locks the change log for adding the changes of one Raft entry.
-func (c *changeLog) beginAppend() { c.mu.Lock() }
+// trim drops the oldest segments that no watcher needs, or that exceed a limit. It leaves at least keep segments, and
+// returns a dropped one for reuse, or nil. The caller must hold c.mu.
+func (c *changeLog) trim(keep int) (dropped *segment) {
+	for len(c.segments) > keep {
+		oldest := c.segments[0]
+		isWithinLimits := c.tailEnd()-(oldest.first+SegmentSize) < c.maxBehind && c.bytes <= c.maxBytes
+		if isWithinLimits && c.subscriptions.hasReaderAt(oldest.first) {
+			break
+		}
+		c.segments[0] = nil
+		c.segments = c.segments[1:]
+		c.bytes -= oldest.bytes
+		dropped = oldest
+	}
+	return dropped
+}
+
+// beginAppend locks the change log for adding the changes of one Raft entry, after which this many locks are in use.
+func (c *changeLog) beginAppend(locks int) {
+	c.mu.Lock()
+	c.maxBehind = max(c.minRetained, retainedPerLock*uint64(locks))
+}
 
 // endAppend publishes the added changes, and unlocks the log.
-func (c *changeLog) endAppend() {
-	c.next.Store(c.tailEnd())
-	c.mu.Unlock()
-}
+func (c *changeLog) endAppend() { c.mu.Unlock() }
 
 // tailEnd returns the sequence number of the next change to be added. The caller must hold c.mu.
 func (c *changeLog) tailEnd() uint64 { return c.tail.first + uint64(len(c.tail.records)) }
@@ -137,38 +168,54 @@ func (c *changeLog) add(kind locktype.EventKind, e *lockfsm.Effect, permits []in
 	if len(permits) > 0 || value != "" || e.Note != "" || hasLimitOrLingers {
 		s.extras = append(s.extras, changeExtras{len(s.records), e.N, e.Note, permits, value})
 	}
+	bytes := changeBytes + len(e.Name) + len(value) + len(e.Note) + 8*len(permits)
+	s.bytes += bytes
+	c.bytes += bytes
 	s.names = append(s.names, e.Name...)
 	s.records = append(s.records, changeRecord{e.Token, e.RequestSeq, uint32(len(s.names)), uint16(len(s.sessions) - 1), kind, e.Mode, e.Cause})
 }
 
-// invalidate skips past the retained range, so that every watcher misses changes and restarts. It is called when a
-// snapshot has replaced the state.
+// invalidate drops all changes and skips some numbers, so that every watcher misses changes and restarts. It is called
+// when a snapshot has replaced the state.
 func (c *changeLog) invalidate() {
 	c.mu.Lock()
-	first := c.tailEnd()
-	c.startSegment(first + c.maxRetained + 1)
-	c.subscriptions.notifyAll(changeRange{first: first, end: c.tailEnd()})
-	c.endAppend()
+	defer c.mu.Unlock()
+	skipped := changeRange{first: c.tailEnd(), end: c.tail.first + 2*SegmentSize}
+	c.segments, c.bytes = nil, 0
+	c.startSegment(skipped.end)
+	c.subscriptions.notifyAll(skipped)
 }
 
-// read returns one or more events, starting at sequence number next and stopping before end, and the page (hash
-// partition of the lock table) of each event's lock. A watcher receives its initial snapshot page by page, and skips
+// read returns one or more events from the start of unread, which is what is left of the range that s took, and the page
+// (hash partition of the lock table) of each event's lock. A watcher receives its initial snapshot page by page, and skips
 // the events of the pages that it has yet to receive. The slices are shared and must not be modified. missed is true if
-// the changes are no longer retained. read calls fillOwners, which takes the state machine's lock, on newly decoded
-// events.
-func (c *changeLog) read(next, end uint64, fillOwners func([]locktype.Event)) (events []locktype.Event, pages []int32, missed bool) {
+// the watcher is too far behind. read calls fillOwners, which takes the state machine's lock, on newly decoded events.
+func (c *changeLog) read(s *subscription, unread changeRange, fillOwners func([]locktype.Event)) (events []locktype.Event, pages []int32, missed bool) {
 	c.decodeMu.Lock()
 	defer c.decodeMu.Unlock()
-	first := next - next%SegmentSize
-	from, to := next-first, min(end-first, SegmentSize)
-	d := &c.decoded[c.ringIndex(first)]
+	first := unread.first - unread.first%SegmentSize
+	from, to := unread.first-first, min(unread.end-first, SegmentSize)
+	d := &c.decoded[first/SegmentSize%uint64(len(c.decoded))]
 	if d.first != first || uint64(len(d.events)) < to {
 		c.decode(d, first, fillOwners)
 	}
-	if c.next.Load()-next > c.maxRetained || d.first != first || uint64(len(d.events)) < to {
+	if !c.advance(s, unread, first+to) {
 		return nil, nil, true
 	}
 	return d.events[from:to], d.pages[from:to], false
+}
+
+// advance notes that a watcher has read the part of unread before next. It reports false instead if the watcher is too
+// far behind.
+func (c *changeLog) advance(s *subscription, unread changeRange, next uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if unread.first < c.segments[0].first || c.tailEnd()-unread.first > c.maxBehind {
+		return false
+	}
+	c.subscriptions.setReading(s, changeRange{first: next, end: unread.end})
+	c.trim(c.minSegments())
+	return true
 }
 
 // decode converts the records of the segment that starts at first to events, and appends those that d lacks. The caller
@@ -208,17 +255,17 @@ func (c *changeLog) decode(d *decodedSegment, first uint64, fillOwners func([]lo
 
 // copyToScratch copies the segment that starts at first to c.scratch, so that decoding does not block appends. It skips
 // the records before index from, and returns the offset at which their names end. It copies nothing if the segment was
-// overwritten.
+// dropped.
 func (c *changeLog) copyToScratch(first uint64, from int) (nameEnd uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	scratch := &c.scratch
 	scratch.records, scratch.names = scratch.records[:0], scratch.names[:0]
 	scratch.sessions, scratch.extras = scratch.sessions[:0], nil
-	s := &c.ring[c.ringIndex(first)]
-	if s.first != first {
+	if first < c.segments[0].first {
 		return 0
 	}
+	s := c.segments[(first-c.segments[0].first)/SegmentSize]
 	if from > 0 {
 		nameEnd = s.records[from-1].nameEnd
 	}
@@ -236,6 +283,7 @@ func (c *changeLog) copyToScratch(first uint64, from int) (nameEnd uint32) {
 // A segment holds up to SegmentSize consecutive changes in compact form.
 type segment struct {
 	first    uint64 // sequence number of the first change, a multiple of SegmentSize
+	bytes    int    // approximate size
 	records  []changeRecord
 	names    []byte        // the lock names, concatenated
 	sessions []sessions.ID // the changes' sessions, without consecutive duplicates

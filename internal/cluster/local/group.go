@@ -39,7 +39,7 @@ type Group struct {
 func newLocalGroup(ls *State, sg *session.Group) *Group {
 	maxCheckGap := ls.ElectionTimeout / 2 // a longer gap between expiry checks means a stall, and restarts all leases
 	g := &Group{Group: sg, local: ls, leaseMonitor: sessions.Monitor{Stall: maxCheckGap}}
-	g.changes.maxRetained = retainedPerGroup(len(ls.Manager.Groups()))
+	g.changes.shareAmong(len(ls.Manager.Groups()))
 	g.Machine.OnApply(g.applyEffects)
 	g.Machine.OnRestore(g.resyncAfterSnapshot)
 	return g

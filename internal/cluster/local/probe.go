@@ -8,7 +8,7 @@ import "github.com/quorumlock/quorumlock/internal/state/lockfsm"
 type WatchState struct {
 	Watchers int
 	Filters  int  // distinct prefixes and names that are watched
-	Ring     bool // changes are kept
+	Retains  bool // changes are kept
 	Effects  bool // the state machine reports what only watchers need
 }
 
@@ -25,8 +25,8 @@ func ProbeTimers(ls *State, group int) (noted, queued int) {
 	return len(ls.Groups[group].timers.byID), len(ls.Groups[group].timers.heap)
 }
 
-// ProbeKeptChanges is how many changes a group keeps for watchers that lag.
-func ProbeKeptChanges(ls *State, group int) uint64 { return ls.Groups[group].changes.maxRetained }
+// ProbeKeptChanges is how many changes a group keeps for watchers that lag, while few locks are in use.
+func ProbeKeptChanges(ls *State, group int) uint64 { return ls.Groups[group].changes.minRetained }
 
 // ProbeWatching is the WatchState of a group.
 func ProbeWatching(ls *State, group int) (w WatchState) {
@@ -34,7 +34,7 @@ func ProbeWatching(ls *State, group int) (w WatchState) {
 	g.Machine.View(func(lockfsm.View) {
 		g.changes.mu.Lock()
 		defer g.changes.mu.Unlock()
-		w = WatchState{int(g.changes.watchers.Load()), len(g.changes.subscriptions.topics), g.changes.ring != nil, g.Machine.WatchedLocked()}
+		w = WatchState{int(g.changes.watchers.Load()), len(g.changes.subscriptions.topics), g.changes.segments != nil, g.Machine.WatchedLocked()}
 	})
 	return w
 }

@@ -29,6 +29,9 @@ type subscription struct {
 	wake        chan struct{} // signaled when hasUnread becomes true
 	hasUnread   bool
 	firstUnread uint64 // sequence number of the oldest unread change that matches the filter
+
+	needsSegment  bool   // the watcher has a change to read, whether it has taken that change or not
+	oldestSegment uint64 // number of the segment with the oldest such change
 }
 
 // A topic is what the subscriptions with the same filter share. A change therefore costs nothing for a watcher that
@@ -44,9 +47,10 @@ type topic struct {
 // for each length that a watched prefix has. changeLog.mu guards the index, its topics and their subscriptions.
 type subscriptionIndex struct {
 	topics        map[nameFilter]*topic
-	prefixLengths []int       // the distinct lengths of the watched prefixes, sorted
-	withLength    map[int]int // number of watched prefixes of each length
-	wakeups       int         // number of times that a watcher was woken; see ProbeWakeups
+	prefixLengths []int          // the distinct lengths of the watched prefixes, sorted
+	withLength    map[int]int    // number of watched prefixes of each length
+	readers       map[uint64]int // number of subscriptions with each oldestSegment
+	wakeups       int            // number of times that a watcher was woken; see ProbeWakeups
 }
 
 // add returns a new subscription, which has no unread changes.
@@ -65,6 +69,7 @@ func (x *subscriptionIndex) addTopic(filter nameFilter) *topic {
 	if x.topics == nil {
 		x.topics = make(map[nameFilter]*topic)
 		x.withLength = make(map[int]int)
+		x.readers = make(map[uint64]int)
 	}
 	t := &topic{filter: filter}
 	x.topics[filter] = t
@@ -75,6 +80,7 @@ func (x *subscriptionIndex) addTopic(filter nameFilter) *topic {
 }
 
 func (x *subscriptionIndex) remove(s *subscription) {
+	x.releaseSegment(s)
 	t := s.topic
 	t.caughtUp = slices.DeleteFunc(t.caughtUp, func(other *subscription) bool { return other == s })
 	t.subscribers--
@@ -130,12 +136,48 @@ func (x *subscriptionIndex) notifyTopic(t *topic, changes changeRange) {
 	for _, s := range t.caughtUp {
 		s.hasUnread = true
 		s.firstUnread = changes.first
+		x.needSegment(s, changes.first)
 		proc.Signal(s.wake)
 	}
 	x.wakeups += len(t.caughtUp)
 	clear(t.caughtUp)
 	t.caughtUp = t.caughtUp[:0]
 }
+
+// setReading notes what a watcher has yet to read of the range that it took.
+func (x *subscriptionIndex) setReading(s *subscription, rest changeRange) {
+	x.releaseSegment(s)
+	switch {
+	case rest.first < rest.end:
+		x.needSegment(s, rest.first)
+	case s.hasUnread:
+		x.needSegment(s, s.firstUnread)
+	}
+}
+
+// needSegment notes that a watcher needs the segment of a change, unless it needs an older one.
+func (x *subscriptionIndex) needSegment(s *subscription, seq uint64) {
+	if s.needsSegment {
+		return
+	}
+	s.needsSegment = true
+	s.oldestSegment = seq / SegmentSize
+	x.readers[s.oldestSegment]++
+}
+
+func (x *subscriptionIndex) releaseSegment(s *subscription) {
+	if !s.needsSegment {
+		return
+	}
+	s.needsSegment = false
+	x.readers[s.oldestSegment]--
+	if x.readers[s.oldestSegment] == 0 {
+		delete(x.readers, s.oldestSegment)
+	}
+}
+
+// hasReaderAt reports whether the oldest change that some watcher has to read is in the segment of this change.
+func (x *subscriptionIndex) hasReaderAt(seq uint64) bool { return x.readers[seq/SegmentSize] > 0 }
 
 // takeUnread returns the shortest range that contains the unread changes, and marks them as read.
 func (s *subscription) takeUnread() changeRange {

@@ -193,13 +193,13 @@ func (w *watcher) sendSnapshotPage(r *groupCursor) bool {
 // yet to send. ok is false if the consumer has stopped. intact is false if some changes were no longer retained;
 // catchUp has then sent EventMissed and restarted the snapshot.
 func (w *watcher) catchUp(r *groupCursor, unread changeRange) (ok, intact bool) {
-	for next := unread.first; next < unread.end; {
-		events, pages, missed := r.g.changes.read(next, unread.end, r.g.fillOwners)
+	for unread.first < unread.end {
+		events, pages, missed := r.g.changes.read(r.subscription, unread, r.g.fillOwners)
 		if missed {
 			w.restart()
 			return w.yield(locktype.Event{Kind: locktype.EventMissed}, nil), false
 		}
-		next += uint64(len(events))
+		unread.first += uint64(len(events))
 		for i := range events {
 			if int(pages[i]) < r.page && w.filter.matches(events[i].Name) && !w.yield(events[i], nil) {
 				return false, true
@@ -230,7 +230,7 @@ func (g *Group) fillOwners(events []locktype.Event) {
 // recordChangesLocked appends to the change log those effects (state machine outputs) of a log entry that watchers see.
 // The caller must hold the state machine's lock.
 func (g *Group) recordChangesLocked(effects []lockfsm.Effect) {
-	g.changes.beginAppend()
+	g.changes.beginAppend(g.Machine.ViewLocked().Locks())
 	defer g.changes.endAppend()
 	for i := range effects {
 		e := &effects[i]

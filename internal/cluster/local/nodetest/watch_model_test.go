@@ -209,7 +209,7 @@ func TestWatchEnds(t *testing.T) {
 		for _, kind := range []quorumlock.EventKind{quorumlock.EventSnapshot, quorumlock.EventSynced} {
 			for e, err := range nodes[1].Watch(t.Context(), "") {
 				require.NoError(t, err)
-				require.True(t, local.ProbeWatching(probe.Parts(nodes[1]).Local.State, 0).Ring)
+				require.True(t, local.ProbeWatching(probe.Parts(nodes[1]).Local.State, 0).Retains)
 				if e.Kind == kind {
 					break
 				}
