@@ -38,7 +38,10 @@ type dialer struct {
 	maxHostAddrs int    // largest number of IP addresses seen for one host
 	failures     int    // failed dials since the last successful one
 	lastDenial   error  // most recent of those failures that was a 401 or 403
+	lastAlert    error  // most recent of those failures in which a server has refused the TLS handshake
 }
+
+var errTLSRefused = errors.New("the server has refused the TLS handshake, as it does without a valid client certificate in Options.TLS")
 
 type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
@@ -126,7 +129,7 @@ func (d *dialer) dial(ctx context.Context) (link.Stream, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err == nil {
-		d.failures, d.lastDenial = 0, nil
+		d.failures, d.lastDenial, d.lastAlert = 0, nil, nil
 		return stream, nil
 	}
 	d.failures++
@@ -135,6 +138,13 @@ func (d *dialer) dial(ctx context.Context) (link.Stream, error) {
 	}
 	if d.lastDenial != nil && d.failures >= len(d.urls)*d.maxHostAddrs {
 		return nil, d.lastDenial
+	}
+	// A refused handshake is no ErrDenied, since the certificate may be about to be renewed. But the caller reports only the
+	// last failure, and a replica that is down must not hide the refusal.
+	if errors.Is(err, errTLSRefused) {
+		d.lastAlert = err
+	} else if d.lastAlert != nil {
+		err = fmt.Errorf("%w; and %w", d.lastAlert, err)
 	}
 	return nil, err
 }
@@ -163,6 +173,9 @@ func (d *dialer) upgrade(ctx context.Context) (link.Stream, error) {
 	resp, err := transport.RoundTrip(r)
 	if errors.Is(err, io.EOF) {
 		err = fmt.Errorf("%w: is this the replica's Raft port (quorumlock.Options.Address)? Clients need the port of the HTTP server that runs remote.NewHandler", err)
+	}
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" { // how crypto/tls reports the server's alert
+		err = fmt.Errorf("%w: %w", errTLSRefused, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s at %s: %w", redactURL(replica), address, err)

@@ -5,6 +5,8 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"io"
+	"log"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -81,6 +83,34 @@ func TestClientCertificates(t *testing.T) {
 	_, err = connect(soon, named("quorumlock://quorumlock/client/payouts", "quorumlock://quorumlock/client/billing"))
 	require.ErrorIs(t, err, quorumlock.ErrDenied)
 	require.ErrorContains(t, err, "403")
+}
+
+func TestRefusedHandshakeIsNamedAlthoughAReplicaIsDown(t *testing.T) {
+	t.Parallel()
+	servers := authority(t, "servers")
+	server := httptest.NewUnstartedServer(http.NotFoundHandler())
+	server.Config.ErrorLog = log.New(io.Discard, "", 0)
+	server.TLS = &tls.Config{
+		Certificates: []tls.Certificate{certificate(t, servers, testca.Hosts("127.0.0.1"))},
+		ClientCAs:    pool(authority(t, "clients")), ClientAuth: tls.RequireAndVerifyClientCert,
+	}
+	server.StartTLS()
+	defer server.Close()
+
+	// With TLS 1.3 the alert follows the handshake, and so may lose a race against the reset of the connection.
+	o := Options{Replicas: []string{server.URL}, TLS: &tls.Config{RootCAs: pool(servers), MaxVersion: tls.VersionTLS12}}
+	urls, err := parseReplicas(o.Replicas, o.TLS)
+	require.NoError(t, err)
+	d := newDialer(urls, o.TLS, nil /* token */)
+	_, err = d.dial(patiently(t))
+	require.ErrorContains(t, err, "client certificate")
+
+	errDown := errors.New("the replica is down")
+	d.dialTCP = func(context.Context, string, string) (net.Conn, error) { return nil, errDown }
+	_, err = d.dial(patiently(t))
+	require.ErrorContains(t, err, "client certificate")
+	require.ErrorIs(t, err, errDown)
+	require.NotErrorIs(t, err, quorumlock.ErrDenied, "the client must keep trying, since its certificate may be renewed")
 }
 
 // A door is a listener that counts who comes.
