@@ -92,6 +92,21 @@ type permanentError struct{ error }
 
 func (r permanentError) Unwrap() error { return r.error }
 
+// A refusedError is a response that denies access: to this caller, or under this host name.
+type refusedError struct{ error }
+
+func (r refusedError) Unwrap() error { return r.error }
+
+func isRefused(err error) bool { return errors.As(err, new(refusedError)) }
+
+// describeFailure returns the words that stand for a failed request in a table, or before its error.
+func describeFailure(refused bool) string {
+	if refused {
+		return "refused"
+	}
+	return "no answer"
+}
+
 // send sends a request to one dashboard, and returns the response if its status is 200 or 202. The caller must close
 // the response body.
 func (dc *dashboardClient) send(ctx context.Context, method string, base *url.URL, path string, q url.Values, contentType string, body io.Reader) (*http.Response, error) {
@@ -128,14 +143,17 @@ func (dc *dashboardClient) send(ctx context.Context, method string, base *url.UR
 	if errBody.Error == "" || resp.StatusCode == http.StatusNotFound { // a dashboard finds all that the tool asks for
 		hint = statusHint(base, resp.StatusCode, text)
 	}
-	isRefusal := resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden
-	if isRefusal && len(dc.headers) == 0 && base.User == nil {
+	needsCredentials := resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden
+	if needsCredentials && len(dc.headers) == 0 && base.User == nil {
 		hint = ". If the dashboard accepts a token, set " + headerVar + "='Authorization: Bearer TOKEN'"
 	}
 	if hint != "" {
 		reason = strings.TrimSuffix(reason, ".")
 	}
 	err = fmt.Errorf("%s: %s%s", target.Redacted(), truncate(reason), hint)
+	if needsCredentials || resp.StatusCode == http.StatusMisdirectedRequest {
+		err = refusedError{err}
+	}
 	if resp.StatusCode < 500 {
 		err = permanentError{err}
 	}

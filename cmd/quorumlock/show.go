@@ -217,10 +217,12 @@ func (t *tool) busiest() func(context.Context, []string) error {
 		}
 		all, names := []api.Busiest{}, []name{}
 		var errs error
+		var failures strings.Builder
 		for _, u := range t.dashboardAPI.endpoints {
 			var b api.Busiest
 			if err := t.dashboardAPI.getFrom(ctx, u, "busiest.json", nil /* query */, &b); err != nil {
 				errs = joinErrors(errs, err)
+				fmt.Fprintf(&failures, "%s: %s\n", describeFailure(isRefused(err)), api.Printable(err.Error()))
 				continue
 			}
 			all = append(all, b)
@@ -229,7 +231,7 @@ func (t *tool) busiest() func(context.Context, []string) error {
 			}
 		}
 		if errs != nil && len(all) > 0 {
-			fmt.Fprintln(t.errOut, "no answer:", api.Printable(errs.Error()))
+			fmt.Fprint(t.errOut, failures.String())
 		} else if errs != nil {
 			return errs
 		}

@@ -17,6 +17,8 @@ type replicaStatus struct {
 	URL string `json:"url"`
 	*api.Cluster
 	Error string `json:"error,omitempty"`
+	// The error is a response that denies access: 401, 403 or 421.
+	Refused bool `json:"refused,omitempty"`
 	// The other queried URLs that are known to belong to a different cluster.
 	OtherClusters []string `json:"otherClusters,omitempty"`
 }
@@ -34,7 +36,7 @@ func (t *tool) status() func(context.Context, []string) error {
 			wg.Go(func() { // concurrently, so that a replica that is down delays no other
 				all[i] = replicaStatus{URL: u.Redacted(), Cluster: new(api.Cluster)}
 				if err := t.dashboardAPI.getFrom(ctx, u, "cluster.json", nil /* query */, all[i].Cluster); err != nil {
-					all[i].Cluster, all[i].Error = nil, err.Error()
+					all[i] = replicaStatus{URL: u.Redacted(), Error: err.Error(), Refused: isRefused(err)}
 					return
 				}
 				normalizeCluster(all[i].Cluster)
@@ -77,7 +79,7 @@ func formatStatus(all []replicaStatus) string {
 	var best api.Cluster // the response from which the tables of the whole cluster come
 	for _, s := range all {
 		if s.Cluster == nil {
-			rows = append(rows, formatCells(s.URL, "", "no answer"))
+			rows = append(rows, formatCells(s.URL, "", describeFailure(s.Refused)))
 			continue
 		}
 		if viewRank(s.Cluster) > viewRank(&best) {
@@ -170,7 +172,7 @@ func statusWarnings(all []replicaStatus) (lines, details []string) {
 	kind, text, reportedBy := "replica", make(map[string]string), make(map[string][]string)
 	for _, s := range all {
 		if s.Cluster == nil {
-			lines = append(lines, "no answer: "+s.Error)
+			lines = append(lines, describeFailure(s.Refused)+": "+s.Error)
 			continue
 		}
 		if s.InstanceName != "" {
