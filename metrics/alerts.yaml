@@ -135,7 +135,7 @@ groups:
           severity: warning
         annotations:
           summary: Keys of the spread {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} have no leader
-          description: "{{ $value }} keys run nowhere. `quorumlock elections` names some of them, and shows which processes are unhealthy."
+          description: "{{ $value }} keys run nowhere. `quorumlock elections` names some of them, and shows which processes take no keys. `quorumlock lock` shows if something else holds a key's lock."
       - alert: QuorumlockSpreadFailing
         # A failing key keeps its lock, so the alert above misses it. The range bridges its move to another process.
         expr: max by (job, name, exported_name) (max_over_time(quorumlock_spread_keys_failing[1m])) > 0
@@ -145,6 +145,25 @@ groups:
         annotations:
           summary: Keys of the spread {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} keep failing
           description: "`quorumlock elections` names some of the keys, and their processes. `quorumlock status` shows the last error of such a process."
+      - alert: QuorumlockSpreadDeadlyKey
+        # The series vanishes with each process that the key kills, which would reset a `for`. So this asks for six of the
+        # last 20 minutes. A harmless key that has died three times beside the deadly key is named for four minutes at most.
+        expr: count_over_time(group by (job, name, exported_name, key, exported_key) (quorumlock_spread_deadly_key)[20m:1m]) >= 6
+        labels:
+          severity: warning
+        annotations:
+          summary: The key {{ or $labels.exported_key $labels.key | printf "%q" }} of the spread {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} kills the processes that run it
+          description: Several processes have died soon after they started it. It is tried again after a pause, and may kill another. Take it off the list, or repair the function. The alert ends about 15 minutes after that.
+      - alert: QuorumlockSpreadProcessFailing
+        # A process on which no key works gives its keys away, so it has no failing keys. At least every five minutes it tries
+        # one key for some seconds, and counts a failure. The `for` is longer than the range, so that one loss fires nothing.
+        expr: increase(quorumlock_spread_failures_total[8m]) > 0 and min_over_time(quorumlock_spread_keys_held[2m]) == 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot run the keys of the spread {{ or $labels.exported_name $labels.name }}"
+          description: Each key that it tries fails or is lost, so it leaves the keys to the other processes. Its log has the errors. It gets a share again once a key works there.
       - alert: QuorumlockSpreadListFailing
         expr: quorumlock_spread_list_failing == 1
         for: 15m

@@ -32,15 +32,19 @@
 // A process exports the series of a spread while it runs election.Spread. Sum the held keys, the failing keys and the
 // failures. Take the maximum of spread_keys and spread_keys_leaderless, since every process counts its whole list.
 //
+// The series spread_deadly_key exists only while the process holds a key that seems to kill the processes that run it. It
+// vanishes with each of those processes, so query it over a range of some minutes.
+//
 // # Labels
 //
 // The number of series does not depend on the number of locks. There are series per reason for a rejected acquire, per
 // cause of a lost lock, per quota and per Raft group. Each scheduled job and each election of this process has series
-// with its name in the label "name". A spread has its prefix there, and its keys have no series. No label contains the
-// name of another lock, except with ByName.
+// with its name in the label "name". A spread has its prefix there. Of its keys, at most one has a series, which is
+// spread_deadly_key with the label "key". No label contains the name of another lock, except with ByName.
 //
 // If the program adds a constant label "name" with prometheus.WrapRegistererWith, jobs, elections and spreads have the
-// label "exported_name" instead. ByName cannot be combined with such a constant label.
+// label "exported_name" instead. ByName cannot be combined with such a constant label. Likewise, "key" becomes
+// "exported_key".
 //
 // With several Raft groups (quorumlock.Options.Groups), has_leader, is_leader, term, applied_index,
 // entries_since_snapshot, snapshot_age_seconds and locks have one series per group, with a "group" label that counts

@@ -25,7 +25,7 @@ var (
 var namedFamilies = []*namedFamily{
 	jobLastSuccess, jobDue, jobLastDuration, jobFailures, jobSkips, jobLastFailure, jobLastSkip, jobLastUnknown,
 	electionLeading, electionFailures,
-	spreadKeys, spreadKeysHeld, spreadKeysFailing, spreadKeysLeaderless, spreadListFailing, spreadFailures,
+	spreadKeys, spreadKeysHeld, spreadKeysFailing, spreadKeysLeaderless, spreadDeadlyKey, spreadListFailing, spreadFailures,
 }
 
 func collectJobsAndElections(out chan<- prometheus.Metric, s *quorumlock.Stats, probe *labelProbe) {

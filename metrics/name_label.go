@@ -10,13 +10,17 @@ import (
 
 // Jobs, elections and spreads have the label "name", because Prometheus sets "job" to the scrape job. But a program may add a
 // constant label "name" with prometheus.WrapRegistererWith, and a duplicate label fails the whole scrape. The
-// collector's label then becomes "exported_name", which is how Prometheus itself resolves such a conflict.
+// collector's label then becomes "exported_name", which is how Prometheus itself resolves such a conflict. The label
+// "key" of a spread's deadly key gives way likewise.
 //
 // No API tells a collector about those constant labels. They show only in the dto.Metric that a metric has written,
 // to which the wrapper appends them. So each scrape first sends a labelProbe. A registry writes a collector's metrics
 // one by one in the order of their sending, so the metrics that follow can choose their label from the probe.
 
-const nameLabel = "name"
+const (
+	nameLabel = "name"
+	keyLabel  = "key"
+)
 
 // A labelProbe is an ordinary metric that remembers where it was written.
 type labelProbe struct {
@@ -30,10 +34,9 @@ func (p *labelProbe) Write(out *dto.Metric) error {
 	return err
 }
 
-// freeLabel returns nameLabel, with as many prefixes as it needs to differ from the program's constant labels.
-func (p *labelProbe) freeLabel() string {
+// freeLabel returns the label, with as many prefixes as it needs to differ from the program's constant labels.
+func (p *labelProbe) freeLabel(label string) string {
 	taken := p.written.Load().GetLabel() // nil if the probe has not been written
-	label := nameLabel
 	for slices.ContainsFunc(taken, func(l *dto.LabelPair) bool { return l.GetName() == label }) {
 		label = "exported_" + label
 	}
@@ -47,24 +50,34 @@ type namedFamily struct {
 	help string
 }
 
-// descForRegistration omits the label, which is not known yet. Even a pedantic registry accepts that, because it
+// descForRegistration omits the labels, which are not known yet. Even a pedantic registry accepts that, because it
 // identifies a descriptor by its name and its constant labels.
 func (f *namedFamily) descForRegistration() *prometheus.Desc { return desc(f.name, f.help) }
 
-// A namedSeries is a series of a namedFamily. It chooses its label only when the registry reads it.
+// A namedSeries is a series of a namedFamily. It chooses its labels only when the registry reads it.
 type namedSeries struct {
 	family *namedFamily
 	probe  *labelProbe
 	name   string
+	key    string // if empty, the series has no such label
 	value  float64
 }
 
+func (s namedSeries) labels() (names, values []string) {
+	if s.key == "" {
+		return []string{s.probe.freeLabel(nameLabel)}, []string{s.name}
+	}
+	return []string{s.probe.freeLabel(nameLabel), s.probe.freeLabel(keyLabel)}, []string{s.name, s.key}
+}
+
 func (s namedSeries) Desc() *prometheus.Desc {
-	return desc(s.family.name, s.family.help, s.probe.freeLabel())
+	names, _ := s.labels()
+	return desc(s.family.name, s.family.help, names...)
 }
 
 func (s namedSeries) Write(out *dto.Metric) error {
-	m, err := prometheus.NewConstMetric(s.Desc(), s.family.kind, s.value, s.name)
+	_, values := s.labels()
+	m, err := prometheus.NewConstMetric(s.Desc(), s.family.kind, s.value, values...)
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	client "github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/prometheus/model/rulefmt"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/stretchr/testify/require"
@@ -169,20 +170,33 @@ func (s *server) evaluate(t *testing.T) (fired, firing []string) {
 	s.record(t)
 	for _, rule := range rules(t, s) {
 		name := strings.TrimPrefix(rule.Alert, "Quorumlock")
-		for _, one := range s.query(t, rule.Expr) {
-			var pendingSince int64
-			for i, p := range one.Floats {
-				if i == 0 || p.T-one.Floats[i-1].T > scrapeInterval.Milliseconds() {
-					pendingSince = p.T
-				}
-				if p.T-pendingSince < time.Duration(rule.For).Milliseconds() {
-					continue
-				}
-				if fired = append(fired, name); p.T == s.now.UnixMilli() {
-					firing = append(firing, name)
-				}
+		for _, one := range s.firing(t, rule) {
+			fired = append(fired, name)
+			if one.Floats[len(one.Floats)-1].T == s.now.UnixMilli() {
+				firing = append(firing, name)
 			}
 		}
 	}
 	return slices.Compact(fired), slices.Compact(firing)
+}
+
+// firing returns the alerts of a rule, each with a sample for every scrape at which it has fired.
+func (s *server) firing(t *testing.T, rule rulefmt.Rule) (alerts promql.Matrix) {
+	t.Helper()
+	for _, one := range s.query(t, rule.Expr) {
+		alert := promql.Series{Metric: one.Metric}
+		var pendingSince int64
+		for i, p := range one.Floats {
+			if i == 0 || p.T-one.Floats[i-1].T > scrapeInterval.Milliseconds() {
+				pendingSince = p.T
+			}
+			if p.T-pendingSince >= time.Duration(rule.For).Milliseconds() {
+				alert.Floats = append(alert.Floats, promql.FPoint{T: p.T, F: 1})
+			}
+		}
+		if len(alert.Floats) > 0 {
+			alerts = append(alerts, alert)
+		}
+	}
+	return alerts
 }

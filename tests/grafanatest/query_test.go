@@ -198,10 +198,10 @@ func TestQueriesAreAnswered(t *testing.T) {
 		labels  []string // that are not there
 		empty   []string // because there is nothing to show
 	}{
-		{"one group", func(*quorumlock.Options) {}, nil, []string{"group", "name"}, []string{"Quota usage A", "Quota refusals A", "Time until certificate expiry A", "Time until certificate expiry B", "Cluster age A"}},
+		{"one group", func(*quorumlock.Options) {}, nil, []string{"group", "name"}, []string{"Quota usage A", "Quota refusals A", "Time until certificate expiry A", "Time until certificate expiry B", "Cluster age A", "Spread keys not running C"}},
 		{"three groups, with quotas and names", func(o *quorumlock.Options) {
 			o.Groups, o.Quotas = 3, []quorumlock.Quota{{Prefix: "few/", Holds: 1}}
-		}, []metrics.Option{metrics.ByName()}, []string{"rank"}, []string{"Time until certificate expiry A", "Time until certificate expiry B", "Cluster age A"}},
+		}, []metrics.Option{metrics.ByName()}, []string{"rank"}, []string{"Time until certificate expiry A", "Time until certificate expiry B", "Cluster age A", "Spread keys not running C"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

@@ -9,12 +9,16 @@ import (
 	"testing/synctest"
 	"time"
 
+	client "github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/locktest"
+	"github.com/quorumlock/quorumlock/metrics"
 )
 
 const tenantCount = 12
@@ -135,4 +139,24 @@ func TestFailingKeyAlertsAcrossMoves(t *testing.T) {
 	}
 	_, firing := s.evaluate(t)
 	require.Equal(t, []string{"SpreadFailing"}, firing)
+}
+
+func TestDeadlyKeyIsALabel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const key = "a \"b\"\n{c}\\ é" // the application's text
+		n := testcluster.Locktest(t, locktest.Config{Replicas: 1}).Node(1)
+		for label, constant := range map[string]client.Labels{"key": nil, "exported_key": {"key": "the program's"}} {
+			s, registry := newServer(t), client.NewPedanticRegistry()
+			client.WrapRegistererWith(constant, registry).MustRegister(metrics.New(n))
+			for _, deadly := range []string{"", key, "", "other"} {
+				(*node.Node)(n).SpreadStats().Update("tenant/", func(stats *quorumlock.SpreadStats) { stats.DeadlyKey = deadly })
+				s.scrape(t, job, map[string]client.Gatherer{instance(1): registry}, func() {})
+			}
+			const selector = `quorumlock_spread_deadly_key{name="tenant/"}`
+			require.Equal(t, []string{key, "other"}, s.labelValues(t, selector, label))
+			for _, one := range s.query(t, "count_over_time("+selector+"[1h])") {
+				require.EqualValues(t, 1, one.Floats[len(one.Floats)-1].F, "the series must end with its cause")
+			}
+		}
+	})
 }
