@@ -17,6 +17,7 @@ import (
 // from any other lock, so it appears only with the "all" parameter.
 //
 // A spread has one row. Its keys appear only with "all", or with a prefix that is longer than the spread's.
+// The records of their deaths never appear.
 func (h *handler) loadElections(ctx context.Context, r *http.Request) (any, error) {
 	prefix, after, limit, err := parsePaging(r, "prefix")
 	if err != nil {
@@ -34,7 +35,10 @@ func (h *handler) loadElections(ctx context.Context, r *http.Request) (any, erro
 		if s := toAPISpread(info); s != nil {
 			summaries[info.Name] = s
 		}
-		return v.All || filter.matches(info)
+		if v.All {
+			return !isDeathRecord(info)
+		}
+		return filter.matches(info)
 	})
 	if err != nil {
 		return nil, err

@@ -35,6 +35,20 @@ func parseSpread(info *quorumlock.LockInfo) (prefix string, members []spreadMemb
 	return prefix, members
 }
 
+// isDeathRecord reports whether the lock only tells the members of a spread about the deaths of one key. Its name looks
+// like that of another spread, and its value like that of an election.
+func isDeathRecord(info *quorumlock.LockInfo) bool {
+	if _, ok := spread.PrefixOf(info.Name); !ok || info.Mode != lockqueue.Shared || len(info.Holders) == 0 {
+		return false
+	}
+	for _, h := range info.Holders {
+		if _, ok := spread.ParseRecord(h.Value); !ok {
+			return false
+		}
+	}
+	return true
+}
+
 // toAPISpread returns nil unless info is the shared lock of a spread. countHeldKeys completes the result.
 func toAPISpread(info *quorumlock.LockInfo) *api.Spread {
 	prefix, members := parseSpread(info)
@@ -69,8 +83,9 @@ func firstKeys(keys []string, count int) []string {
 	return keys[:min(len(keys), max(count, 0), spread.MaxNamedKeys)]
 }
 
-// countHeldKeys sets the numbers of held keys in the rows of spreads. A member's session holds only its keys and the
-// shared lock. So the session's number of holds gives the answer, without a scan of up to 100,000 keys.
+// countHeldKeys sets the numbers of held keys in the rows of spreads. A member's session holds only its keys, the
+// shared lock, and the records that its report counts. So the session's number of holds gives the answer, without a scan
+// of up to 100,000 keys.
 func (h *handler) countHeldKeys(ctx context.Context, rows []api.Lock) error {
 	spreads := spreadRows(rows)
 	if len(spreads) == 0 {
@@ -85,13 +100,31 @@ func (h *handler) countHeldKeys(ctx context.Context, rows []api.Lock) error {
 		holds[s.ID.String()] = s.Holds
 	}
 	for _, row := range spreads {
+		records := countRecords(row.Holders)
 		for i := range row.Spread.Processes {
 			p := &row.Spread.Processes[i]
-			p.Held = max(holds[p.Session]-1, 0) // the session may have ended since
+			p.Held = max(holds[p.Session]-1-records[p.Session], 0) // the session may have ended since
 			row.Spread.Held += p.Held
 		}
 	}
 	return nil
+}
+
+// countRecords returns how many records each holder of a spread's shared lock reports, by session.
+func countRecords(holders []api.Holder) map[string]int {
+	records := make(map[string]int)
+	for _, h := range holders {
+		if report, ok := spread.ParseReport(h.Value); ok {
+			records[h.Session] = max(report.Records, 0)
+		}
+	}
+	return records
+}
+
+// needsAttention reports whether keys of the spread do not run, or cannot run in one of its processes.
+func needsAttention(s *api.Spread) bool {
+	isFailing := func(p api.SpreadProcess) bool { return p.State == string(spread.Failing) }
+	return s.Failing > 0 || s.Leaderless > 0 || slices.ContainsFunc(s.Processes, isFailing)
 }
 
 // spreadRows returns the rows that stand for a spread.

@@ -177,10 +177,11 @@ func TestSpreadsInTroubleComeFirst(t *testing.T) {
 		}
 		join(t, nodes[0], "x", spread.Report{State: spread.Established, Failing: 1})
 		join(t, nodes[0], "y", spread.Report{State: spread.Unhealthy, Leaderless: 1})
+		join(t, nodes[0], "z", spread.Report{State: spread.Failing})
 		overview := overviewOf(t, New(nodes[0], Options{}))
-		require.Equal(t, electionRows+2, overview.SpreadCount)
+		require.Equal(t, electionRows+3, overview.SpreadCount)
 		require.Len(t, overview.Spreads, electionRows)
-		require.Equal(t, []string{"x#spread", "y#spread", "calm0#spread"}, namesOf(overview.Spreads[:3]))
+		require.Equal(t, []string{"x#spread", "y#spread", "z#spread", "calm0#spread"}, namesOf(overview.Spreads[:4]))
 	})
 }
 
@@ -193,16 +194,52 @@ func TestRefusedWatchIsNoMissingList(t *testing.T) {
 	})
 }
 
+func TestProcessWhoseKeysFailIsMarked(t *testing.T) {
+	withReplicas(t, 1, func(t *testing.T, nodes []*quorumlock.Node) {
+		join(t, nodes[0], "t/", spread.Report{State: spread.Failing, Keys: 1})
+		require.Contains(t, get(New(nodes[0], Options{}), "/elections").Body.String(), `<span class="badge bad">keys fail here</span>`)
+	})
+}
+
+func TestRecordOfDeathsIsNoKeyAndHasNoRow(t *testing.T) {
+	withReplicas(t, 1, func(t *testing.T, nodes []*quorumlock.Node) {
+		n, record := nodes[0], quorumlock.Value(spread.Record{Deaths: 2}.Encode())
+		member := join(t, n, "t/", spread.Report{State: spread.Established, Keys: 3, Records: 2}, "a", "b", "eu")
+		for _, key := range []string{"a", "eu"} {
+			_, err := member.Acquire(ctxOf(t), "t/"+key+spread.LockSuffix, quorumlock.Shared(), record)
+			require.NoError(t, err)
+		}
+		join(t, n, "t/eu", established(1), "/inner") // its shared lock also has the record of the key "eu"
+		take(t, n, "u", quorumlock.Shared(), record) // an election whose value only looks like a record
+		h := New(n, Options{})
+
+		for query, want := range map[string][]string{
+			"":                {"t/#spread", "t/eu#spread", "u"},
+			"prefix=t/a":      {"t/a"},
+			"prefix=t/&all=1": {"t/#spread", "t/a", "t/b", "t/eu", "t/eu#spread", "t/eu/inner"},
+		} {
+			require.Equal(t, want, namesOf(electionsOf(t, h, query)), query)
+		}
+		overview := overviewOf(t, h)
+		require.Equal(t, []string{"u"}, namesOf(overview.Elections))
+		require.Equal(t, []int{1, 2}, []int{overview.ElectionCount, overview.SpreadCount})
+		for _, rows := range [][]api.Lock{overview.Spreads, electionsOf(t, h, "")} {
+			require.Equal(t, []int{3, 1}, []int{rows[0].Spread.Held, rows[1].Spread.Held})
+		}
+		require.Contains(t, namesOf(decoded[api.Locks](t, get(h, "/locks.json")).Locks), "t/a#spread")
+	})
+}
+
 func TestHostileReportStaysText(t *testing.T) {
 	withReplicas(t, 1, func(t *testing.T, nodes []*quorumlock.Node) {
 		const evil = "\"><script>\u202e&x=#"
 		many := []string{evil, "b", "c", "d", "e", "f", "g"}
 		join(t, nodes[0], evil, spread.Report{State: evil, Keys: -1, Failing: 9, FailingKeys: many, Leaderless: 1, LeaderlessKeys: many})
-		join(t, nodes[0], evil, spread.Report{State: spread.New, Keys: -1, Failing: -20, Leaderless: -1})
+		join(t, nodes[0], evil, spread.Report{State: spread.New, Keys: -1, Failing: -20, Leaderless: -1, Records: -5})
 		h := New(nodes[0], Options{})
 
 		s := electionsOf(t, h, "")[0].Spread
-		require.Equal(t, []int{0, 9, spread.MaxNamedKeys, 1}, []int{s.Keys, s.Failing, len(s.FailingKeys), len(s.LeaderlessKeys)})
+		require.Equal(t, []int{0, 0, 9, spread.MaxNamedKeys, 1}, []int{s.Keys, s.Held, s.Failing, len(s.FailingKeys), len(s.LeaderlessKeys)})
 		for _, path := range []string{"/", "/elections"} {
 			page := get(h, path).Body.String()
 			require.Contains(t, page, "prefix="+url.QueryEscape(evil))

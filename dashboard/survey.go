@@ -144,7 +144,7 @@ type survey struct {
 func newSurvey() *survey {
 	leaderlessFirst := func(l *quorumlock.LockInfo) int64 { return int64(min(len(l.Holders), 1)) }
 	troubledFirst := func(l *quorumlock.LockInfo) int64 {
-		if s := toAPISpread(l); s.Failing > 0 || s.Leaderless > 0 {
+		if needsAttention(toAPISpread(l)) {
 			return 0
 		}
 		return 1
@@ -229,6 +229,9 @@ func addBlockers(blockers map[string]*api.Blocker, info *quorumlock.LockInfo) {
 // isElection reports whether a holder or a waiter of the lock publishes a value, as the leader and the candidates of an
 // election do. Long waits are normal for such a lock.
 func isElection(info *quorumlock.LockInfo) bool {
+	if isDeathRecord(info) {
+		return false
+	}
 	return slices.ContainsFunc(info.Holders, func(h quorumlock.Holder) bool { return h.Value != "" }) ||
 		slices.ContainsFunc(info.Waiters, func(w quorumlock.Waiter) bool { return w.Value != "" })
 }

@@ -13,6 +13,7 @@ const (
 	stateEstablished = "established"
 	stateNoList      = "no_list"
 	stateNoWatch     = "no_watch"
+	stateFailing     = "failing"
 )
 
 // formatSpreadRow returns the row of "quorumlock elections" for the shared lock of a spread. It fills the columns of an
@@ -66,6 +67,8 @@ func formatShare(p api.SpreadProcess) string {
 		notes = append(notes, "no list of keys")
 	case stateNoWatch:
 		notes = append(notes, "cannot watch the locks")
+	case stateFailing:
+		notes = append(notes, "keys fail here")
 	default:
 		notes = append(notes, p.State)
 	}

@@ -98,10 +98,12 @@ func TestSpreadRowKeepsTheColumns(t *testing.T) {
 			{Owner: "web-1", State: "established", Held: 4},
 			{Owner: "web-2", State: "new", Held: 1, Failing: 1},
 			{Session: "3.1.2", State: "no_list"},
+			{Owner: "web-4", State: "failing"},
 		},
 	}})
-	value := `5 of 10 keys, 1 failing, 5 without a leader (a $'b\x09' ...); web-1: 4, web-2: 1 (new, 1 failing), session 3.1.2: 0 (no list of keys)`
-	require.Equal(t, []string{"'t/#spread'", "3 processes", value, "-", "-", "0"}, strings.Split(row, "\t"))
+	value := `5 of 10 keys, 1 failing, 5 without a leader (a $'b\x09' ...); web-1: 4, web-2: 1 (new, 1 failing), session 3.1.2: 0 (no list of keys), ` +
+		`web-4: 0 (keys fail here)`
+	require.Equal(t, []string{"'t/#spread'", "4 processes", value, "-", "-", "0"}, strings.Split(row, "\t"))
 }
 
 // A dashboard of an earlier release does not know spreads.

@@ -15,7 +15,7 @@ type Overview struct {
 	ElectionCount int       `json:"electionCount,omitempty"` // number of elections that the scan found
 	ScannedAt     time.Time `json:"scannedAt,omitzero"`      // when the locks were scanned; the result of a slow scan is reused for a while
 
-	Spreads     []Lock `json:"spreads,omitempty"`     // the shared locks of the first few spreads, those with failing or leaderless keys first; neither they nor their keys count as elections
+	Spreads     []Lock `json:"spreads,omitempty"`     // the shared locks of the first few spreads, those with failing keys, leaderless keys or a failing process first; neither they nor their keys count as elections
 	SpreadCount int    `json:"spreadCount,omitempty"` // number of spreads that the scan found
 }
 

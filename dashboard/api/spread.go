@@ -9,7 +9,7 @@ type Spread struct {
 
 	Failing        int      `json:"failing"`                  // keys whose function keeps failing
 	FailingKeys    []string `json:"failingKeys,omitempty"`    // a few of them, without the prefix
-	Leaderless     int      `json:"leaderless"`               // keys that have had no leader for some seconds; the highest count that a process reports
+	Leaderless     int      `json:"leaderless"`               // keys that no process of the spread has held for some seconds; the highest count that a process reports
 	LeaderlessKeys []string `json:"leaderlessKeys,omitempty"` // a few of them, without the prefix
 
 	Processes []SpreadProcess `json:"processes"` // by owner
@@ -19,7 +19,7 @@ type Spread struct {
 type SpreadProcess struct {
 	Session string `json:"session"`
 	Owner   string `json:"owner"`
-	State   string `json:"state"`   // established, new, restarted, no_list, no_watch, unhealthy or stopping; later versions may have more
+	State   string `json:"state"`   // established, new, restarted, no_list, no_watch, unhealthy, failing or stopping; later versions may have more
 	Held    int    `json:"held"`    // keys that the process holds, including failing keys
 	Failing int    `json:"failing"` // keys whose function keeps failing in the process
 }
