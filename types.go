@@ -260,8 +260,9 @@ type ElectionStats = locktype.ElectionStats
 // SpreadStats describe this process's part in a spread (election.Spread).
 //
 // Keys counts the keys that this process would run. Leading counts the keys whose lock it holds, and Failing counts those whose
-// function keeps failing. Leaderless counts the listed keys that no process holds. ListFailing reports that the list cannot
-// be read. Failures counts the terms that were lost or have failed. [locktype.SpreadStats] has the declaration.
+// function keeps failing. Leaderless counts the listed keys that no process of the spread holds. DeadlyKey names a key that
+// seems to kill the processes that run it. ListFailing reports that the list cannot be read. Failures counts the terms that
+// were lost or have failed. [locktype.SpreadStats] has the declaration.
 type SpreadStats = locktype.SpreadStats
 
 // A Histogram counts values in buckets whose bounds are powers of two.
