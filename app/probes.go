@@ -46,6 +46,9 @@ func Live(node *quorumlock.Node, checks ...func() error) http.Handler {
 // A new process also responds with 503 while a peer that is in contact with the cluster refuses its credentials, and
 // names that peer. That stops a change of Options.Secrets, TLS or AllowPlaintext whose first update has missed a host.
 //
+// It also responds with 503 while election.Spread has never got its list of keys here, although another process gets it.
+// That stops a version whose query is wrong. An outage of the database, in which no process gets the list, stops no update.
+//
 // With Options.Discover there is one exception, since a new cluster may wait for addresses that only the update can
 // remove. If listed addresses have been silent for 35 s, with no sign of a quorum or of a wrong configuration, it
 // responds with 200 and says so in the body. That does not apply with Options.Join, or once it has found the node ready.
@@ -62,7 +65,7 @@ func Ready(node *quorumlock.Node) http.Handler {
 		if reason := (*internalnode.Node)(node).ProbeRollout(err == nil); reason != "" {
 			return "ok: " + reason, nil
 		}
-		refusal := (*internalnode.Node)(node).CheckCredentials(ctx, err == nil)
+		refusal := (*internalnode.Node)(node).CheckRollout(ctx, err == nil)
 		return "ok", cmp.Or(refusal, err) // the refusal may be why the node is not ready
 	})
 }

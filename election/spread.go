@@ -15,8 +15,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/spread"
 )
 
-const defaultListInterval = 10 * time.Second
-
 // Spread runs each key, such as a tenant or a shard, in exactly one of the processes that call Spread with this prefix. It
 // divides the keys evenly, and calls lead in a goroutine of its own for each key that this process gets.
 //
@@ -30,13 +28,16 @@ const defaultListInterval = 10 * time.Second
 //
 // A process that joins gets its share after about 30 s, or 50 s after a crash. So a crash loop does not disturb running
 // keys. The keys of a process that stops move at once, and those of a process that dies move when its session has expired.
+// No process takes more than twice an even share, unless the other processes of the cluster stay away for 15 s.
 //
 // The result of lead affects only its own key:
 //
 //   - nil: lead is called again, in a new term. If lead has returned within 100 ms, that counts as an error.
-//   - an error or a panic: the same, after a backoff of up to 30 s (see [Retry]). The key stays in this process
-//     meanwhile, so use [Health] to take all keys away from a process that cannot work.
+//   - an error or a panic: the same, after a backoff of up to 30 s (see [Retry]). The key stays in this process meanwhile.
 //   - ErrStop: this process leaves the key to the others, for as long as the key stays in its list.
+//
+// If nearly all keys of a process keep failing while they work in another, the process gives them up until one works again.
+// A key that may kill its process waits before it starts, once two processes have died within a minute of starting it.
 //
 // Spread also accepts [Value], [Logger], [Grace], [OnIgnored] and [Watchdog].
 //

@@ -8,16 +8,6 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/pkg/spread"
-	"github.com/quorumlock/quorumlock/sessions"
-)
-
-const (
-	// A function that returns nil sooner than shortestTerm has probably left its work to a goroutine, which no lock protects.
-	shortestTerm = 100 * time.Millisecond
-	// After a refused claim, a member does not request the key again for a while. A lost race needs only the time in which the
-	// view catches up. Other refusals, such as by a quota, are likely to last.
-	pauseAfterRace    = 250 * time.Millisecond
-	pauseAfterRefusal = 10 * time.Second
 )
 
 var errReturnedAtOnce = errors.New("it has returned nil at once, but must run until its context is canceled")
@@ -30,21 +20,34 @@ type keyRunner struct {
 	ctx     context.Context
 	end     context.CancelCauseFunc
 
-	isHolding atomic.Bool
+	isHolding bool // guarded by the mutex of the set
 	isPausing atomic.Bool
-	hasLed    bool
+
+	firstTerm *Term           // until the first campaign
+	recovered <-chan struct{} // of the outage, as at the start of the last call
+	// outlastsFailure is how long the next call must last to suggest a recovery. It is 0 unless the last call has failed.
+	outlastsFailure time.Duration
 }
 
 func (r *keyRunner) run() {
+	var err error
+	if r.firstTerm, err = r.acquire(r.ctx, !r.From.IsZero()); err != nil {
+		r.reportRefusal(err)
+		return
+	}
+	if r.Deaths > 0 {
+		defer r.set.trials.begin(r.ctx, r.Claim, r.firstTerm)()
+		defer r.end(nil)
+	}
 	loop := termLoop{campaigner: r, config: &r.set.config, log: r.set.log.With("key", r.Key), isKey: true}
 	hasReturned := false
 	defer func() {
 		if !hasReturned { // the function has called runtime.Goexit
 			loop.reportFailure(errGoexit)
-			r.pause(pauseAfterRefusal)
+			r.pause(spread.PauseAfterRefusal)
 		}
 	}()
-	err := loop.run(r.ctx)
+	err = loop.run(r.ctx)
 	hasReturned = true
 	switch {
 	case errors.Is(err, ErrStop):
@@ -56,37 +59,64 @@ func (r *keyRunner) run() {
 	}
 }
 
-// campaign queues behind the holder from which the key moves, or else takes the key if it is free.
-func (r *keyRunner) campaign(ctx context.Context) (*Term, error) {
+// acquire queues behind the holder from which the key moves, or else takes the key if it is free.
+func (r *keyRunner) acquire(ctx context.Context, mayQueue bool) (*Term, error) {
 	name, value := r.set.prefix+r.Key, quorumlock.Value(r.set.value)
 	var hold *quorumlock.Hold
 	var err error
-	if r.hasLed || r.From == (sessions.ID{}) {
-		hold, err = r.session.TryAcquire(ctx, name, value)
-	} else {
+	if mayQueue {
 		hold, err = r.session.Acquire(ctx, name, value, quorumlock.MaxQueue(1))
+	} else {
+		hold, err = r.session.TryAcquire(ctx, name, value)
 	}
 	if err != nil {
 		return nil, err
 	}
-	r.hasLed = true
-	r.isHolding.Store(true)
-	r.set.wake()
+	r.set.setHolding(r, true)
 	termCtx, cancel := context.WithCancelCause(ctx)
 	return newTerm(r.set.node, hold, termCtx, cancel), nil
 }
 
-func (r *keyRunner) lead(t *Term) error {
+func (r *keyRunner) campaign(ctx context.Context) (*Term, error) {
+	if t := r.firstTerm; t != nil {
+		r.firstTerm = nil
+		return t, nil
+	}
+	return r.acquire(ctx, false /* mayQueue */)
+}
+
+func (r *keyRunner) lead(t *Term) (err error) {
+	r.recovered = r.set.outage.nextRecovery()
+	if r.outlastsFailure > 0 {
+		defer time.AfterFunc(r.outlastsFailure, r.set.outage.noteRecovery).Stop()
+		r.outlastsFailure = 0
+	}
 	start := time.Now()
-	err := r.set.lead(t.ctx, r.Key, t)
-	if returnedByItself := err == nil && t.Err() == nil; returnedByItself && time.Since(start) < shortestTerm {
+	err = r.set.lead(t.ctx, r.Key, t)
+	if returnedByItself := err == nil && t.Err() == nil; returnedByItself && time.Since(start) < spread.ShortestTerm {
 		return errReturnedAtOnce
 	}
 	return err
 }
 
+// backOff keeps the lock. A failing key that went from member to member would upset the balance each time, and so make
+// healthy keys move.
+func (r *keyRunner) backOff(ctx context.Context, t *Term, delay time.Duration, failedStart time.Time) error {
+	held, cancel := t.hold.Context(ctx) // Shutdown cancels it too, and then waits for the release
+	defer cancel()
+	if failedStart.IsZero() {
+		_ = sleep(held, delay)
+	} else {
+		r.set.failures.noteFailedCall(failedStart)
+		r.set.wake()
+		r.outlastsFailure = failureDuration(failedStart) + spread.RecoveryMargin
+		r.set.outage.backOff(held, delay, r.recovered)
+	}
+	return context.Cause(held)
+}
+
 func (r *keyRunner) release(ctx context.Context, t *Term) error {
-	r.isHolding.Store(false)
+	r.set.setHolding(r, false)
 	return t.releaseLock(ctx)
 }
 
@@ -94,9 +124,12 @@ func (r *keyRunner) countFailure() {
 	r.set.updateStats(func(s *quorumlock.SpreadStats) { s.Failures++ })
 }
 
-func (r *keyRunner) setFailure(what string, err error) { r.set.setFailure(r.Key, what, err) }
+func (r *keyRunner) setFailure(what string, err error) {
+	blamesMember := what == functionFailed && !r.FailsAnywhere
+	r.set.failures.set(r.Key, what, err, blamesMember)
+}
 
-func (r *keyRunner) clearFailure() { r.set.clearFailure(r.Key) }
+func (r *keyRunner) clearFailure() { r.set.failures.clear(r.Key) }
 
 // reportRefusal reports a refused claim unless it has only lost a race, and then pauses.
 func (r *keyRunner) reportRefusal(err error) {
@@ -104,11 +137,11 @@ func (r *keyRunner) reportRefusal(err error) {
 	case r.ctx.Err() != nil, r.session.Err() != nil:
 	case errors.Is(err, quorumlock.ErrHeld), errors.Is(err, quorumlock.ErrQueueFull), errors.Is(err, quorumlock.ErrBusy),
 		errors.Is(err, quorumlock.ErrNoQuorum): // the node reports an outage once, and not for each key
-		r.pause(pauseAfterRace)
+		r.pause(spread.PauseAfterRace)
 	default:
 		r.set.log.Warn("cannot take a key", "key", r.Key, "err", err)
 		r.setFailure("its lock is refused", err)
-		r.pause(pauseAfterRefusal)
+		r.pause(spread.PauseAfterRefusal)
 	}
 }
 

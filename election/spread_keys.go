@@ -3,7 +3,6 @@ package election
 import (
 	"context"
 	"maps"
-	"slices"
 	"sync"
 
 	"github.com/quorumlock/quorumlock"
@@ -15,22 +14,31 @@ import (
 // twice at once in this member, even after its lock was lost.
 type keySet struct {
 	*spreadCall
-	lead func(context.Context, string, *Term) error
+	lead     func(context.Context, string, *Term) error
+	failures *keyFailures
+	trials   *keyTrials
+	outage   *outage
 
 	mu      sync.Mutex
 	runners map[string]*keyRunner
-	failing map[string]func() // removes the key from the node's warning
+	// unsettled has all runners except those that hold their key and keep it. So a plan need not look at every key.
+	unsettled spread.KeyMap[*keyRunner]
+	holding   map[*quorumlock.Session]int // the number of runners that hold their key
 	// stopped has the keys whose function has returned ErrStop. wanted is listed without them, or nil if that is outdated.
 	stopped        map[string]bool
 	listed, wanted *spread.List
 }
 
 func newKeySet(call *spreadCall, lead func(context.Context, string, *Term) error) *keySet {
+	failures := &keyFailures{spreadCall: call}
 	return &keySet{
 		spreadCall: call,
 		lead:       lead,
+		failures:   failures,
+		trials:     &keyTrials{spreadCall: call, failures: failures},
+		outage:     newOutage(call.maxBackoff),
 		runners:    make(map[string]*keyRunner),
-		failing:    make(map[string]func()),
+		holding:    make(map[*quorumlock.Session]int),
 		stopped:    make(map[string]bool),
 	}
 }
@@ -45,6 +53,7 @@ func (s *keySet) take(ctx context.Context, session *quorumlock.Session, claim sp
 	r := &keyRunner{set: s, session: session, Claim: claim}
 	r.ctx, r.end = context.WithCancelCause(ctx)
 	s.runners[claim.Key] = r
+	s.unsettled.Set(claim.Key, r)
 	go func() {
 		defer s.remove(r)
 		r.run()
@@ -53,17 +62,43 @@ func (s *keySet) take(ctx context.Context, session *quorumlock.Session, claim sp
 
 func (s *keySet) remove(r *keyRunner) {
 	r.end(nil)
-	s.clearFailure(r.Key)
+	s.failures.clear(r.Key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.runners, r.Key)
+	s.unsettled.Delete(r.Key)
 	s.wake()
 }
 
-func (s *keySet) isEmpty() bool {
+func (s *keySet) setHolding(r *keyRunner, isHolding bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.runners) == 0
+	r.isHolding = isHolding
+	s.unsettled.Set(r.Key, r)
+	if isHolding {
+		s.holding[r.session]++
+		s.wake()
+	} else if s.holding[r.session]--; s.holding[r.session] == 0 {
+		delete(s.holding, r.session)
+	}
+}
+
+func (s *keySet) count() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.runners)
+}
+
+// leading returns the number of keys whose lock this member holds.
+func (s *keySet) leading() (count int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for session, keys := range s.holding {
+		if session.Err() == nil { // a function may outlast its session
+			count += keys
+		}
+	}
+	return count
 }
 
 // claims returns the Claims and the Busy keys of spread.Local. isGranted reports what the view shows.
@@ -72,12 +107,15 @@ func (s *keySet) claims(session *quorumlock.Session, isGranted func(key string) 
 	defer s.mu.Unlock()
 	claims = make(map[string]sessions.ID)
 	busy = make(map[string]bool)
-	for key, r := range s.runners {
+	for key, r := range s.unsettled {
 		wantsKey := r.session == session && r.ctx.Err() == nil && !r.isPausing.Load()
-		if !wantsKey {
+		switch {
+		case !wantsKey:
 			busy[key] = true
-		} else if !isGranted(key) {
+		case !isGranted(key):
 			claims[key] = r.From
+		case r.isHolding:
+			s.unsettled.Delete(key)
 		}
 	}
 	return claims, busy
@@ -89,7 +127,7 @@ func (s *keySet) giveUp(keys []string, cause error) {
 	defer s.mu.Unlock()
 	for _, key := range keys {
 		if r := s.runners[key]; r != nil {
-			r.end(cause)
+			s.endLocked(r, cause)
 		}
 	}
 }
@@ -98,7 +136,7 @@ func (s *keySet) endAll(cause error) { s.endIf(cause, func(*keyRunner) bool { re
 
 // withdrawClaims ends the runners that do not hold their key.
 func (s *keySet) withdrawClaims(cause error) {
-	s.endIf(cause, func(r *keyRunner) bool { return !r.isHolding.Load() })
+	s.endIf(cause, func(r *keyRunner) bool { return !r.isHolding })
 }
 
 func (s *keySet) endIf(cause error, condition func(*keyRunner) bool) {
@@ -106,9 +144,21 @@ func (s *keySet) endIf(cause error, condition func(*keyRunner) bool) {
 	defer s.mu.Unlock()
 	for _, r := range s.runners {
 		if condition(r) {
-			r.end(cause)
+			s.endLocked(r, cause)
 		}
 	}
+}
+
+func (s *keySet) endLocked(r *keyRunner, cause error) {
+	r.end(cause)
+	s.unsettled.Set(r.Key, r)
+}
+
+// unsettleAll is for a member whose session has changed. A runner of the former session keeps its key busy.
+func (s *keySet) unsettleAll() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.unsettled = maps.Clone(s.runners)
 }
 
 // applyList ends the terms of the keys that are no longer listed. It returns the listed keys that this member would run.
@@ -132,42 +182,4 @@ func (s *keySet) stop(key string) {
 	defer s.mu.Unlock()
 	s.stopped[key] = true
 	s.wanted = nil
-}
-
-// setFailure counts a key as failing until clearFailure is called.
-func (s *keySet) setFailure(key, what string, err error) {
-	remove := impl(s.node).ReportElectionFailure(s.prefix+key, what, err)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if removeFormer := s.failing[key]; removeFormer != nil {
-		removeFormer()
-	}
-	s.failing[key] = remove
-	s.wake()
-}
-
-func (s *keySet) clearFailure(key string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if remove := s.failing[key]; remove != nil {
-		remove()
-		delete(s.failing, key)
-		s.wake()
-	}
-}
-
-// summary returns the number of keys whose lock this member holds, and the failing keys in alphabetical order.
-func (s *keySet) summary() (leading int, failing []string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	alive := make(map[*quorumlock.Session]bool) // a function may outlast its session
-	for _, r := range s.runners {
-		if _, isKnown := alive[r.session]; !isKnown {
-			alive[r.session] = r.session.Err() == nil
-		}
-		if alive[r.session] && r.isHolding.Load() {
-			leading++
-		}
-	}
-	return leading, slices.Sorted(maps.Keys(s.failing))
 }

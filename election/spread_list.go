@@ -8,27 +8,23 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	internalnode "github.com/quorumlock/quorumlock/internal/node"
-	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/spread"
 )
 
-const (
-	// minListTimeout is the least time that a call of the keys function gets.
-	minListTimeout = 10 * time.Second
-	// warnOfListAfter is how long a call may run before the list counts as failing.
-	warnOfListAfter = 10 * time.Second
-	// maxListRetryDelay bounds the wait after a failed call. A long interval must not leave a new process without keys.
-	maxListRetryDelay = 10 * time.Second
-	// abandonListAfter is how long a stopping spread waits for a call that ignores its context.
-	abandonListAfter = time.Second
-)
+// A listing is the state of a member's list of keys.
+type listing struct {
+	list        *spread.List // nil before the first success
+	requestedAt time.Time
+	isFailing   bool // a later call has failed, or hangs
+}
 
 // A keyLister calls the keys function of a spread, and keeps the last list that it has accepted.
 type keyLister struct {
 	*spreadCall
-	keys func(context.Context) ([]string, error)
-	list atomic.Pointer[spread.List]
+	keys     func(context.Context) ([]string, error)
+	listing  atomic.Pointer[listing]
+	isWanted chan struct{} // holds a signal if the next call should not wait for the interval
 
 	accepted []string // as the function returned it
 	// timeout bounds a call, since a call on a dead connection may never end. It is twice the length of the last call that
@@ -38,12 +34,20 @@ type keyLister struct {
 	badKeysWarning standingWarning
 }
 
-// current returns the list, or nil before the first success.
-func (k *keyLister) current() *spread.List { return k.list.Load() }
+func newKeyLister(call *spreadCall, keys func(context.Context) ([]string, error)) *keyLister {
+	k := &keyLister{spreadCall: call, keys: keys, isWanted: make(chan struct{}, 1), timeout: spread.MinListTimeout}
+	k.listing.Store(new(listing))
+	return k
+}
+
+func (k *keyLister) current() listing { return *k.listing.Load() }
+
+// hurry asks for a call before the interval has passed. It has no effect while calls fail.
+func (k *keyLister) hurry() { proc.Signal(k.isWanted) }
 
 func (k *keyLister) interval() time.Duration {
 	if k.listInterval == nil {
-		return defaultListInterval
+		return spread.DefaultListInterval
 	}
 	return *k.listInterval
 }
@@ -52,21 +56,30 @@ func (k *keyLister) interval() time.Duration {
 func (k *keyLister) run(ctx context.Context) {
 	defer k.failureWarning.clear()
 	defer k.badKeysWarning.clear()
-	k.timeout = minListTimeout
 	for {
+		start := time.Now()
 		keys, err := k.call(ctx)
 		if ctx.Err() != nil {
 			return
 		}
+		select {
+		case <-k.isWanted: // the next plan asks again if this call began too early
+		default:
+		}
 		if err == nil {
-			err = k.accept(keys)
+			err = k.accept(keys, start)
 		}
 		k.report(err)
 		wait := time.Until(time.Now().Truncate(k.interval()).Add(k.interval()))
+		isWanted := k.isWanted
 		if err != nil {
-			wait = min(wait, maxListRetryDelay)
+			wait = min(wait, spread.MaxListRetryDelay)
+			isWanted = nil
 		}
-		if sleep(ctx, wait) != nil {
+		select {
+		case <-time.After(wait):
+		case <-isWanted:
+		case <-ctx.Done():
 			return
 		}
 	}
@@ -87,21 +100,23 @@ func (k *keyLister) call(ctx context.Context) ([]string, error) {
 			return err
 		})
 	}()
-	slow := time.After(warnOfListAfter)
+	slow := time.After(spread.WarnOfListAfter)
 	for {
 		select {
 		case <-returned:
-			if err == nil || callCtx.Err() != nil {
-				k.timeout = max(2*time.Since(start), minListTimeout)
+			if err == nil {
+				k.timeout = max(2*time.Since(start), spread.MinListTimeout)
+			} else if callCtx.Err() != nil {
+				k.timeout = max(k.timeout, min(2*k.timeout, spread.MaxListTimeout))
 			}
 			return keys, err
 		case <-slow:
-			k.report(fmt.Errorf("no answer within %v", warnOfListAfter))
+			k.report(fmt.Errorf("no answer within %v", spread.WarnOfListAfter))
 		case <-ctx.Done():
 			select {
 			case <-returned:
 			case <-lifetimeOf(k.node).Done():
-			case <-time.After(abandonListAfter):
+			case <-time.After(spread.AbandonListAfter):
 				k.log.Warn("the function that lists the keys ignores its context, and is left running")
 			}
 			return nil, ctx.Err()
@@ -110,59 +125,33 @@ func (k *keyLister) call(ctx context.Context) ([]string, error) {
 }
 
 // accept makes keys the current list, unless there are too many.
-func (k *keyLister) accept(keys []string) error {
-	if k.current() != nil && slices.Equal(keys, k.accepted) {
-		return nil
+func (k *keyLister) accept(keys []string, requestedAt time.Time) error {
+	list := k.current().list
+	if former := list; former == nil || !slices.Equal(keys, k.accepted) {
+		var problem error
+		if list, problem = spread.NewList(k.prefix, keys); list == nil {
+			return problem
+		}
+		k.badKeysWarning.set(k.spreadCall, "the list has invalid or repeated keys", problem)
+		if list.Len() == 0 && former.Len() > 0 {
+			k.log.Warn("the list has become empty, so all keys stop. If a query has failed, return its error instead")
+		}
+		k.accepted = slices.Clone(keys) // the function may reuse its slice
 	}
-	list, problem := spread.NewList(k.prefix, keys)
-	if list == nil {
-		return problem
-	}
-	k.badKeysWarning.set(k.spreadCall, "the list has invalid or repeated keys", problem)
-	if list.Len() == 0 && k.current().Len() > 0 {
-		k.log.Warn("the list has become empty, so all keys stop. If a query has failed, return its error instead")
-	}
-	k.accepted = slices.Clone(keys) // the function may reuse its slice
-	k.list.Store(list)
-	k.wake()
+	k.listing.Store(&listing{list: list, requestedAt: requestedAt})
 	return nil
 }
 
 // report shows why the list cannot be read, or that it can if err is nil.
 func (k *keyLister) report(err error) {
+	current := k.current()
+	current.isFailing = err != nil
+	k.listing.Store(&current)
+	k.wake()
 	k.updateStats(func(s *quorumlock.SpreadStats) { s.ListFailing = err != nil })
 	problem := "cannot list the keys, so the last list stays in force"
-	if k.current() == nil {
+	if current.list == nil {
 		problem = "cannot list the keys, so this process runs none"
 	}
 	k.failureWarning.set(k.spreadCall, problem, err)
-}
-
-// A standingWarning is a warning in the node's Status that is also logged, but only when it changes.
-type standingWarning struct {
-	text   string
-	remove func()
-}
-
-// set replaces the warning, or removes it if err is nil.
-func (w *standingWarning) set(call *spreadCall, problem string, err error) {
-	if err == nil {
-		w.clear()
-		return
-	}
-	text := fmt.Sprintf("spread %s: %s: %s", check.Quote(call.prefix), problem, internalnode.ShortErrorText(err))
-	if text == w.text {
-		return
-	}
-	w.clear()
-	withStack(call.log, err).Warn(problem, "err", err)
-	w.text = text
-	w.remove = impl(call.node).AddWarning(text)
-}
-
-func (w *standingWarning) clear() {
-	if w.remove != nil {
-		w.remove()
-	}
-	*w = standingWarning{}
 }

@@ -13,16 +13,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/spread"
 )
 
-const (
-	// A plan waits for further events, since a stopping or dead member causes many. The wait grows with the cost of a plan.
-	minPlanDelay    = 10 * time.Millisecond
-	planDelayPerKey = time.Microsecond
-	// eventualPlanDelay is the wait after an event that is not urgent.
-	eventualPlanDelay = time.Second
-	// receiverPatience is how long the terms of a stopping member wait for their receivers.
-	receiverPatience = time.Second
-)
-
 // The causes with which a spread ends a term.
 var (
 	errKeyMoves   = fmt.Errorf("%w: the key moves to another process", ErrResigned)
@@ -44,6 +34,7 @@ type spreadLoop struct {
 
 	session        *quorumlock.Session // of the last plan; nil while the process is not a member
 	acceptingSince time.Time           // zero while the member accepts no keys
+	isFailing      bool                // by the last plan
 	stopCause      error               // nil until the member begins to stop
 	stopDeadline   time.Time           // when the remaining terms end without a receiver
 }
@@ -51,12 +42,12 @@ type spreadLoop struct {
 func newSpreadLoop(call *spreadCall, keys func(context.Context) ([]string, error), lead func(context.Context, string, *Term) error) *spreadLoop {
 	l := &spreadLoop{
 		spreadCall: call,
-		lister:     &keyLister{spreadCall: call, keys: keys},
-		watch:      newSpreadWatch(call),
+		lister:     newKeyLister(call, keys),
 		membership: newMembership(call),
 		keys:       newKeySet(call, lead),
 	}
-	l.reporter = &spreadReporter{spreadCall: call, membership: l.membership}
+	l.watch = newSpreadWatch(call, l.membership)
+	l.reporter = &spreadReporter{spreadCall: call, membership: l.membership, keys: l.keys}
 	if len(call.health) > 0 {
 		l.healthErr.Store(&ErrUnhealthy) // until the first check has passed
 	}
@@ -81,6 +72,7 @@ func (l *spreadLoop) run(ctx context.Context) error {
 	defer func() {
 		stopBackground()
 		inputs.Wait()
+		l.reporter.close()
 		l.membership.leave(ctx)
 	}()
 	defer context.AfterFunc(running, l.wake)()
@@ -89,9 +81,9 @@ func (l *spreadLoop) run(ctx context.Context) error {
 	for {
 		if l.stopCause == nil && running.Err() != nil {
 			l.stopCause = context.Cause(running)
-			l.stopDeadline = time.Now().Add(receiverPatience)
+			l.stopDeadline = time.Now().Add(spread.ReceiverPatience)
 		}
-		isFinished := l.stopCause != nil && l.keys.isEmpty()
+		isFinished := l.stopCause != nil && l.keys.count() == 0
 		next := l.step(background, time.Now()) // the last step brings the statistics up to date
 		if isFinished {
 			break
@@ -152,14 +144,14 @@ func (l *spreadLoop) awaitChange(next time.Time) {
 		select {
 		case <-l.changed:
 		case <-timeout:
-		case <-time.After(eventualPlanDelay):
+		case <-time.After(spread.EventualPlanDelay):
 		}
 	}
 }
 
 // gatherChanges lets further changes arrive before the next plan, unless ctx ends.
 func (l *spreadLoop) gatherChanges(ctx context.Context) {
-	_ = sleep(ctx, minPlanDelay+time.Duration(l.lister.current().Len())*planDelayPerKey)
+	_ = sleep(ctx, spread.MinPlanDelay+time.Duration(l.lister.current().list.Len())*spread.PlanDelayPerKey)
 	select {
 	case <-l.changed: // the next plan covers this change too
 	default:
@@ -174,7 +166,18 @@ func (l *spreadLoop) step(ctx context.Context, now time.Time) (next time.Time) {
 	for _, claim := range plan.Take {
 		l.keys.take(ctx, l.session, claim)
 	}
+	if plan.WantsList {
+		l.lister.hurry()
+	}
+	if isSynced && plan.IsFailing != l.isFailing {
+		l.isFailing = plan.IsFailing
+		l.wake()
+	}
+	// The probe of a rolling update needs to pass only once, so it also waits while the answer is unknown.
+	isUnknown := !isSynced && !l.watch.isRefused.Load()
+	l.reporter.holdRollout(local.List == nil && (plan.OthersCanList || isUnknown))
 	next = earliest(plan.Next, established)
+	next = earliest(next, l.keys.outage.update(l.keys.failures.count() > local.Work.Working, now))
 	if l.stopCause != nil {
 		l.keys.withdrawClaims(l.stopCause)
 		mayHaveReceiver := plan.HasOtherReceiver || !isSynced
@@ -184,7 +187,7 @@ func (l *spreadLoop) step(ctx context.Context, now time.Time) (next time.Time) {
 			l.keys.endAll(l.stopCause)
 		}
 	}
-	return earliest(next, l.reporter.report(local, plan.Leaderless, l.keys, now))
+	return earliest(next, l.reporter.report(local, &plan, now))
 }
 
 // localState ends the terms that the member must no longer have, and returns what the member knows of itself. established
@@ -192,12 +195,18 @@ func (l *spreadLoop) step(ctx context.Context, now time.Time) (next time.Time) {
 func (l *spreadLoop) localState(now time.Time) (local spread.Local, established time.Time) {
 	if session := l.membership.session(); session != l.session {
 		l.session = session
+		l.keys.unsettleAll()
 		l.acceptingSince = time.Time{}
 	}
 	if l.session != nil {
 		local.Session = l.session.ID()
 	}
-	local.List = l.keys.applyList(l.lister.current())
+	listing := l.lister.current()
+	local.List = l.keys.applyList(listing.list)
+	local.ListedAt = listing.requestedAt
+	local.ListFailing = listing.isFailing
+	local.Processes = impl(l.node).CountProcesses()
+	local.Work = l.keys.failures.work(l.keys.count())
 	healthErr := l.healthErr.Load()
 	if healthErr != nil {
 		l.keys.endAll(*healthErr) // the last plan may have taken keys just as the check failed
@@ -211,6 +220,8 @@ func (l *spreadLoop) localState(now time.Time) (local spread.Local, established 
 		local.State = spread.NoList
 	case l.watch.isRefused.Load():
 		local.State = spread.NoWatch
+	case l.isFailing:
+		local.State = spread.Failing
 	default:
 		local.State, established = l.seniority(now)
 	}
@@ -240,7 +251,7 @@ func (l *spreadLoop) seniority(now time.Time) (state spread.State, until time.Ti
 
 // plan returns an empty plan while the view is incomplete.
 func (l *spreadLoop) plan(local spread.Local, now time.Time) (plan spread.Plan, isSynced bool) {
-	isSynced = l.watch.read(local.Session, func(view *spread.View) {
+	isSynced = l.watch.read(func(view *spread.View) {
 		local.Claims, local.Busy = l.keys.claims(l.session, func(key string) bool { return view.Holds(local.Session, key) })
 		plan = l.planner.Plan(view, local, now)
 	})

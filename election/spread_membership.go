@@ -22,6 +22,7 @@ type membership struct {
 	report        atomic.Pointer[string]
 	reportChanged chan struct{}
 	current       atomic.Pointer[quorumlock.Session] // the last session, which may have ended
+	rejoinedAt    atomic.Pointer[time.Time]          // when a session last replaced one that was lost
 }
 
 func newMembership(call *spreadCall) *membership {
@@ -36,6 +37,14 @@ func (m *membership) session() *quorumlock.Session {
 		return s
 	}
 	return nil
+}
+
+// lastWithoutSession returns the last time at which the member lacked a session after a loss, or the zero time.
+func (m *membership) lastWithoutSession() time.Time {
+	if m.current.Load() != nil && m.session() == nil {
+		return time.Now()
+	}
+	return *cmp.Or(m.rejoinedAt.Load(), new(time.Time))
 }
 
 // publish sets the report, which run sends in the background.
@@ -84,6 +93,9 @@ func (m *membership) joinAndStay(ctx context.Context) (err error) {
 	if session == nil {
 		if session, err = m.node.OpenSession(ctx); err != nil {
 			return err
+		}
+		if m.current.Load() != nil {
+			m.rejoinedAt.Store(new(time.Now()))
 		}
 		m.current.Store(session)
 		m.wake()

@@ -1,53 +1,60 @@
 package election
 
 import (
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/spread"
 )
 
-// reportInterval is the shortest time between two reports with the same state, and between two log lines. Each report is
-// an entry in the cluster's log.
-const reportInterval = time.Second
+var errKeysFailHere = errors.New("it tries one key every few minutes, and gets a share again once that works. The log has the errors")
 
 // A spreadReporter tells the other members and the operator how a member is doing.
 type spreadReporter struct {
 	*spreadCall
 	membership *membership
+	keys       *keySet
 
 	counted    quorumlock.SpreadStats // this member's part of the node's statistics
 	state      spread.State           // of the last report
 	text       string                 // the last report
 	leading    int                    // as last logged
 	reportedAt time.Time
+
+	failingWarning standingWarning
+	outsideWarning standingWarning
+	resumeRollout  func() // nil unless the member holds up a rolling update
 }
 
 // report updates the statistics, and publishes and logs what has changed. If it has put that off, it returns when to call
 // it again.
-func (r *spreadReporter) report(local spread.Local, leaderless []string, keys *keySet, now time.Time) (next time.Time) {
-	leading, failing := keys.summary()
-	r.updateStats(func(s *quorumlock.SpreadStats) {
-		s.Keys = local.List.Len()
-		s.Leaderless = len(leaderless)
-		// A node may have several members with one prefix.
-		s.Leading += leading - r.counted.Leading
-		s.Failing += len(failing) - r.counted.Failing
+func (r *spreadReporter) report(local spread.Local, plan *spread.Plan, now time.Time) (next time.Time) {
+	leading := r.keys.leading()
+	records, deadlyKey := r.keys.trials.summary()
+	r.count(quorumlock.SpreadStats{
+		Keys: local.List.Len(), Leading: leading, Failing: r.keys.failures.count(), Leaderless: plan.Leaderless.Count, DeadlyKey: deadlyKey,
 	})
-	r.counted = quorumlock.SpreadStats{Leading: leading, Failing: len(failing)}
+	if due := r.reportedAt.Add(spread.ReportInterval); local.State == r.state && now.Before(due) {
+		return due
+	}
+	r.warn(local.State, plan.HeldOutside)
+	failing := r.keys.failures.sample()
 	text := spread.Report{
 		State:          local.State,
 		Keys:           local.List.Len(),
-		Failing:        len(failing),
-		FailingKeys:    failing[:min(len(failing), spread.MaxNamedKeys)],
-		Leaderless:     len(leaderless),
-		LeaderlessKeys: leaderless[:min(len(leaderless), spread.MaxNamedKeys)],
+		Failing:        failing.Count,
+		FailingKeys:    failing.First,
+		Leaderless:     plan.Leaderless.Count,
+		LeaderlessKeys: plan.Leaderless.First,
+		ListFailing:    local.ListFailing,
+		IsCrowded:      r.isCrowded(plan.Receivers),
+		Records:        records,
 	}.Encode()
 	if text == r.text && leading == r.leading {
 		return time.Time{}
-	}
-	if due := r.reportedAt.Add(reportInterval); local.State == r.state && now.Before(due) {
-		return due
 	}
 	if leading != r.leading {
 		r.log.Info("the keys of this process have changed", "running", leading, "listed", local.List.Len())
@@ -58,4 +65,60 @@ func (r *spreadReporter) report(local spread.Local, leaderless []string, keys *k
 	r.leading = leading
 	r.reportedAt = now
 	return time.Time{}
+}
+
+// count puts this member's figures into the node's statistics. A node may have several members with one prefix.
+func (r *spreadReporter) count(own quorumlock.SpreadStats) {
+	r.updateStats(func(s *quorumlock.SpreadStats) {
+		s.Keys = own.Keys
+		s.Leaderless = own.Leaderless
+		s.Leading += own.Leading - r.counted.Leading
+		s.Failing += own.Failing - r.counted.Failing
+		if own.DeadlyKey != "" || s.DeadlyKey == r.counted.DeadlyKey {
+			s.DeadlyKey = own.DeadlyKey
+		}
+	})
+	r.counted = own
+}
+
+// isCrowded reports whether this process runs more than one and a half shares of the keys of all its spreads, and one key.
+func (r *spreadReporter) isCrowded(receivers int) bool {
+	var spreads, listed, held int
+	for s := range impl(r.node).SpreadStats().Values() {
+		spreads++
+		listed += s.Keys
+		held += s.Leading
+	}
+	return spreads > 1 && 2*(held-1)*receivers > 3*listed
+}
+
+func (r *spreadReporter) warn(state spread.State, heldOutside spread.Sample) {
+	var failingErr, outsideErr error
+	if state == spread.Failing {
+		failingErr = errKeysFailHere
+	}
+	r.failingWarning.set(r.spreadCall, "keys fail in this process but work in others, so it has given them up", failingErr)
+	if heldOutside.Count > 0 {
+		outsideErr = fmt.Errorf("%d in all, and the first is %s", heldOutside.Count, check.Quote(r.prefix+heldOutside.First[0]))
+	}
+	r.outsideWarning.set(r.spreadCall, "keys cannot run, because something outside the spread holds their locks", outsideErr)
+}
+
+// holdRollout makes app.Ready fail, or lets it pass again.
+func (r *spreadReporter) holdRollout(mustWait bool) {
+	switch {
+	case mustWait && r.resumeRollout == nil:
+		reason := fmt.Sprintf("spread %s has no list of keys yet, and this process must not replace one that has", check.Quote(r.prefix))
+		r.resumeRollout = impl(r.node).HoldRollout(reason)
+	case !mustWait && r.resumeRollout != nil:
+		r.resumeRollout()
+		r.resumeRollout = nil
+	}
+}
+
+// close removes the member's warnings.
+func (r *spreadReporter) close() {
+	r.failingWarning.clear()
+	r.outsideWarning.clear()
+	r.holdRollout(false)
 }

@@ -9,22 +9,23 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/spread"
-	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // A spreadWatch keeps a member's view of the locks under the prefix up to date.
 type spreadWatch struct {
 	*spreadCall
+	membership   *membership
+	ttl          time.Duration // of the sessions
 	loadsChanged chan struct{} // holds a signal after an event that needs a new plan, but not urgently
 	isRefused    atomic.Bool
 
 	mu   sync.Mutex
 	view *spread.View
-	self sessions.ID // the member's session at the last plan
 }
 
-func newSpreadWatch(call *spreadCall) *spreadWatch {
-	return &spreadWatch{spreadCall: call, loadsChanged: make(chan struct{}, 1), view: spread.NewView(call.prefix)}
+func newSpreadWatch(call *spreadCall, m *membership) *spreadWatch {
+	ttl := impl(call.node).SessionManager().SessionTTL
+	return &spreadWatch{spreadCall: call, membership: m, ttl: ttl, loadsChanged: make(chan struct{}, 1), view: spread.NewView(call.prefix, ttl)}
 }
 
 // run returns when ctx ends, or with an error that a retry cannot fix.
@@ -55,8 +56,12 @@ func (w *spreadWatch) run(ctx context.Context) error {
 func (w *spreadWatch) apply(e *quorumlock.Event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if e.Kind == quorumlock.EventLost || e.Kind == quorumlock.EventSynced {
+		// A new leader gives each session a whole TTL. The second TTL allows for the election and for slow timers.
+		w.view.SetOutage(w.membership.lastWithoutSession().Add(2 * w.ttl))
+	}
 	w.view.Apply(e, time.Now())
-	switch w.view.UrgencyOf(e, w.self) {
+	switch w.view.UrgencyOf(e) {
 	case spread.Urgent:
 		w.wake()
 	case spread.Eventual:
@@ -64,11 +69,10 @@ func (w *spreadWatch) apply(e *quorumlock.Event) {
 	}
 }
 
-// read passes the view to plan, for the member with this session. It reports false instead if the view is incomplete.
-func (w *spreadWatch) read(self sessions.ID, plan func(*spread.View)) (isSynced bool) {
+// read passes the view to plan. It reports false instead if the view is incomplete.
+func (w *spreadWatch) read(plan func(*spread.View)) (isSynced bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.self = self
 	if w.view.Synced() {
 		plan(w.view)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,8 +14,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
-// recoveredAfter is how long an election must go without a failure, after its backoff, before it no longer counts as failing.
-const recoveredAfter = 10 * time.Second
+const (
+	// recoveredAfter is how long an election must go without a failure, after its backoff, before it no longer counts as failing.
+	recoveredAfter = 10 * time.Second
+	// A call that fails after more than slowestFailure has probably worked until then. A quicker one may only have waited for a
+	// timeout, such as the 127 s in which Linux gives up connecting.
+	slowestFailure = 5 * time.Minute
+)
 
 // These phrases say in the node's warning why an election is failing. An election that all candidates have left has no
 // lock, so the dashboard would not show it without the warning.
@@ -30,6 +36,9 @@ type campaigner interface {
 	campaign(ctx context.Context) (*Term, error)
 	// lead calls the program's function.
 	lead(t *Term) error
+	// backOff waits for up to delay before the next campaign. failedStart is when the call of t began if it has failed, or
+	// else the zero time. An error ends the loop.
+	backOff(ctx context.Context, t *Term, delay time.Duration, failedStart time.Time) error
 	// release gives up the lock of a term that has ended.
 	release(ctx context.Context, t *Term) error
 
@@ -45,14 +54,15 @@ type termLoop struct {
 	campaigner
 	config *config
 	log    *slog.Logger
-	// isKey is set for a key of a Spread. A key keeps its lock during the backoff, because a failing key that went from
-	// member to member would upset the balance each time, and so make healthy keys move. A key also logs less, because a
-	// process may have thousands.
+	// isKey is set for a key of a Spread. A key keeps its lock during the backoff. It also logs less, because a process may
+	// have thousands.
 	isKey bool
 
 	delays      backoff.Exponential
 	stale       staleStreak
 	lastAttempt time.Duration // how long the last campaign and its term took together
+	// lastFailures has the failureDuration of the last two calls, or 0 for a call that has not failed.
+	lastFailures [2]time.Duration
 }
 
 // An ending says how a term has ended.
@@ -95,6 +105,7 @@ func (l *termLoop) attempt(ctx context.Context) error {
 	})
 	defer release()
 
+	callStart := time.Now()
 	termErr, err := l.call(t, returned)
 	if hasRecovered := stopRecovery(); hasRecovered && l.stale.needsWarning() {
 		l.stale.reset()
@@ -106,14 +117,14 @@ func (l *termLoop) attempt(ctx context.Context) error {
 	case l.config.noRetry && termErr == nil && ctx.Err() == nil && isOwnFailure(err):
 		return err
 	}
-	end := l.report(ctx, t, termErr, err)
+	end := l.report(t, termErr, err)
 	if ctx.Err() != nil {
 		return withCtxError(ctx, err)
 	}
 	if !l.isKey {
 		release()
 	}
-	return l.backOff(ctx, t, end)
+	return l.awaitNextAttempt(ctx, t, end, callStart)
 }
 
 // call calls the function, and then ends the term and closes returned. termErr is why the term had ended before that, or nil.
@@ -150,24 +161,23 @@ func (l *termLoop) routineLevel() slog.Level {
 }
 
 // report logs and counts the end of a term. termErr and err are the results of call.
-func (l *termLoop) report(ctx context.Context, t *Term, termErr, err error) ending {
+func (l *termLoop) report(t *Term, termErr, err error) ending {
 	l.stale.record(termErr, err)
 	_, hasPanicked := err.(*panicError)
 	switch {
 	case hasPanicked, termErr == nil && err != nil:
 		l.reportFailure(err)
 		return endedByFailure
-	case errors.Is(termErr, quorumlock.ErrClosed): // the program has stopped its own node
-	case errors.Is(termErr, quorumlock.ErrLost):
+	case errors.Is(termErr, quorumlock.ErrLost) && !errors.Is(termErr, quorumlock.ErrClosed):
 		// The loss of a spread's session is logged once, and not for each key.
-		if !l.isKey || t.hold.Session().Err() == nil {
+		if !l.isKey || t.hold.Session().Err() == nil || !isOnlyCancellation(err, t) {
 			l.log.Warn("leadership lost", "cause", termErr, "err", err)
 		}
 		l.countFailure()
 		l.clearFailure() // the function is not to blame, and no longer stuck
 		return endedByLoss
-	case err != nil && ctx.Err() == nil:
-		l.log.Log(ctx, l.routineLevel(), "function returned after its term ended", "err", err)
+	case !isOnlyCancellation(err, t): // such as a last checkpoint that was not saved
+		l.log.Warn("function failed after its term ended", "cause", termErr, "err", err)
 	}
 	l.clearFailure()
 	return endedCleanly
@@ -183,27 +193,37 @@ func (l *termLoop) reportFailure(err error) {
 	l.countFailure()
 }
 
-// backOff waits before the next campaign. It returns an error if ctx ends, or if a key loses its lock.
-func (l *termLoop) backOff(ctx context.Context, t *Term, end ending) error {
+// awaitNextAttempt backs off. It returns an error if ctx ends, or if a key loses its lock.
+func (l *termLoop) awaitNextAttempt(ctx context.Context, t *Term, end ending, callStart time.Time) error {
 	delay := nextDelay(&l.delays, end != endedCleanly, l.lastAttempt)
 	if end == endedByLoss {
 		delay = min(delay, defaultMaxBackoff)
 	}
-	if l.isKey {
-		held, cancel := t.hold.Context(ctx) // Shutdown cancels it too, and then waits for the release
-		defer cancel()
-		_ = sleep(held, delay)
-		return context.Cause(held)
+	if end != endedByFailure {
+		clear(l.lastFailures[:])
+		return l.backOff(ctx, t, delay, time.Time{})
 	}
-	return sleepWhileOpen(ctx, t.node, delay)
+	l.lastFailures = [...]time.Duration{l.lastFailures[1], failureDuration(callStart)}
+	return l.backOff(ctx, t, delay, callStart)
 }
+
+// failureDuration returns how long a call has needed to fail, or 0 if it has probably worked until it failed just now.
+func failureDuration(start time.Time) time.Duration {
+	if d := time.Since(start); d <= slowestFailure {
+		return d
+	}
+	return 0
+}
+
+// recoveryTime returns how long a call must last before it counts as working, if calls have needed this long to fail.
+func recoveryTime(failure time.Duration) time.Duration { return recoveredAfter + 2*failure }
 
 // startRecovery clears the failure of an earlier term, unless stop is called soon. The wait for the lock counts too,
 // since after a repair this process may wait in the queue for good. stop reports whether the failure was cleared.
 func (l *termLoop) startRecovery() (stop func() (hasRecovered bool)) {
-	wait := recoveredAfter
-	if l.stale.needsWarning() { // the function may work for long before it writes
-		wait = min(wait+2*l.lastAttempt, maxStaleWarningLifetime)
+	wait := recoveryTime(slices.Min(l.lastFailures[:])) // one slow failure may be the end of good work
+	if l.stale.needsWarning() {                         // the function may work for long before it writes
+		wait = min(recoveryTime(l.lastAttempt), maxStaleWarningLifetime)
 	}
 	cleared := make(chan struct{})
 	timer := time.AfterFunc(wait, func() {
@@ -217,6 +237,22 @@ func (l *termLoop) startRecovery() (stop func() (hasRecovered bool)) {
 		<-cleared // or it could clear the next failure
 		return true
 	})
+}
+
+// isOnlyCancellation reports whether the result of a function says no more than that its term has ended.
+func isOnlyCancellation(err error, t *Term) bool {
+	if err == nil || errors.Is(t.Err(), err) {
+		return true
+	}
+	switch err := err.(type) {
+	case interface{ Unwrap() []error }:
+		return !slices.ContainsFunc(err.Unwrap(), func(inner error) bool { return !isOnlyCancellation(inner, t) })
+	case interface{ Unwrap() error }:
+		if inner := err.Unwrap(); inner != nil {
+			return isOnlyCancellation(inner, t)
+		}
+	}
+	return errors.Is(err, context.Canceled) || errors.Is(err, t.ctx.Err())
 }
 
 // isOwnFailure reports whether a function has failed for a reason other than a lost lock.

@@ -33,7 +33,10 @@ var elects = map[string]elect{
 		return election.Run(ctx, node, tenantA, lead, opts...)
 	},
 	"Spread": func(ctx context.Context, node *quorumlock.Node, lead leadFunc, opts ...election.Option) error {
-		return election.Spread(ctx, node, tenants, listOf("a"), func(ctx context.Context, _ string, term *election.Term) error {
+		return election.Spread(ctx, node, tenants, listOf("a", "idle"), func(ctx context.Context, key string, term *election.Term) error {
+			if key == "idle" { // so a failure of the other key is no outage
+				return until(ctx, term)
+			}
 			return lead(ctx, term)
 		}, opts...)
 	},

@@ -19,6 +19,13 @@ func (in *Instance) Table(ctx context.Context) status.Table {
 	return in.view.Table(rows)
 }
 
+// CountListed returns the number of addresses in the list of instances.
+func (in *Instance) CountListed() int {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return len(in.state.List.Addresses)
+}
+
 // leaderRows asks another instance that leads, or returns nil. It is no exchange, whose failure would count against the
 // leader.
 func (in *Instance) leaderRows(ctx context.Context) (rows []exchange.Row) {

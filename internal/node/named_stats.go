@@ -1,6 +1,7 @@
 package node
 
 import (
+	"iter"
 	"sync"
 	"time"
 
@@ -70,6 +71,19 @@ func (s *NamedStats[T]) Get(name string) (stats T) {
 		stats = e.stats
 	}
 	return stats
+}
+
+// Values iterates over the statistics of all names. The loop's body must not call s.
+func (s *NamedStats[T]) Values() iter.Seq[T] {
+	return func(yield func(T) bool) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for _, e := range s.entries {
+			if !yield(e.stats) {
+				return
+			}
+		}
+	}
 }
 
 // maxUnretained bounds the names that nothing releases.

@@ -13,9 +13,11 @@ const maxAddedWarnings = 8
 type addedWarnings struct{ texts sync.Map } // *string to nil
 
 // AddWarning adds text to Status().Warnings until remove is called.
-func (n *Node) AddWarning(text string) (remove func()) {
-	n.warnings.texts.Store(&text, nil)
-	return func() { n.warnings.texts.Delete(&text) }
+func (n *Node) AddWarning(text string) (remove func()) { return n.warnings.add(text) }
+
+func (w *addedWarnings) add(text string) (remove func()) {
+	w.texts.Store(&text, nil)
+	return func() { w.texts.Delete(&text) }
 }
 
 func (w *addedWarnings) list() (all []string) {

@@ -10,16 +10,6 @@ import (
 )
 
 const (
-	// Members that start together should share the keys at once. So while no member is established, free keys wait until no
-	// member has joined for joinPatience. They wait for maxJoinWait at most.
-	joinPatience = time.Second
-	maxJoinWait  = 5 * time.Second
-	// claimPatience is how long a free key waits for a member that should take it. That member may be dead, or may not list
-	// the key.
-	claimPatience = 2 * time.Second
-	// leaderlessAfter is how long a key is free before it is reported.
-	leaderlessAfter = 5 * time.Second
-
 	// A member has a bounded number of claims under way, so a plan that turns out wrong wastes few of them. The bound grows
 	// with the list, because plans are then less frequent.
 	minClaimWindow   = 256
@@ -32,77 +22,89 @@ const (
 func (r *round) findLeaderlessKeys() {
 	for key, since := range r.view.freeSince {
 		if r.hasPassed(since.Add(leaderlessAfter)) {
-			r.plan.Leaderless = append(r.plan.Leaderless, key)
+			r.plan.Leaderless.Add(key)
 		}
 	}
-	slices.Sort(r.plan.Leaderless)
+	for key, since := range r.view.outsideSince {
+		if r.hasPassed(since.Add(leaderlessAfter)) {
+			r.plan.Leaderless.Add(key)
+			r.plan.HeldOutside.Add(key)
+		}
+	}
 }
 
 // placeFreeKeys claims this member's part of the keys without a holder. lastJoin is when a member last began to accept keys.
-func (r *round) placeFreeKeys(lastJoin time.Time) {
-	own, overdue := r.divideFreeKeys(lastJoin)
-	r.claimWithinWindow(own, overdue)
+func (r *round) placeFreeKeys(lastJoin time.Time, ceiling int) {
+	if !r.accepts() {
+		return
+	}
+	room := ceiling - r.byID[r.local.Session].keys
+	own, overdue := r.divideFreeKeys(lastJoin, ceiling)
+	r.claimWithinLimits(own, overdue, room)
 }
 
 // divideFreeKeys adds the free keys to the loads of their receivers. It returns the keys that this member should take by now:
 // its own share, and the overdue keys of the other shares.
-func (r *round) divideFreeKeys(lastJoin time.Time) (own, overdue []string) {
+func (r *round) divideFreeKeys(lastJoin time.Time, ceiling int) (own, overdue []string) {
 	free := slices.DeleteFunc(slices.Collect(maps.Keys(r.view.freeSince)), r.isClaimed)
-	receivers := receiversOfFreeKeys(r.members)
-	shares := fill(receivers, len(free))
-	if len(free) == 0 || !r.accepts() {
+	if len(free) == 0 {
 		return nil, nil
 	}
+	// The members that are the least likely to crash come first. One that has just died stays New until its session expires.
+	established := inState(r.members, Established)
+	shares := divide(len(free), ceiling, established, inState(r.members, New), inState(r.members, Restarted))
 	start := r.local.AcceptingSince
-	if isColdStart := len(inState(r.members, Established)) == 0; isColdStart {
+	if isColdStart := len(established) == 0; isColdStart {
 		start = slices.MinFunc([]time.Time{lastJoin.Add(joinPatience), start.Add(maxJoinWait)}, time.Time.Compare)
 	}
 	if !r.hasPassed(start) {
 		return nil, nil
 	}
+	receivers := make([]*load, len(shares))
+	for i, s := range shares {
+		receivers[i] = s.load
+	}
 	sortByHash(free)
-	for i, receiver := range receivers {
-		share := free[:shares[i]]
-		free = free[shares[i]:]
-		if receiver.member == r.local.Session {
-			own = share
+	for _, s := range shares {
+		keys := free[:s.count]
+		free = free[s.count:]
+		if s.member == r.local.Session {
+			own = keys
 		} else {
-			overdue = append(overdue, r.overdue(share, start, newStepInOrder(r, receivers, receiver))...)
+			overdue = append(overdue, r.overdue(keys, start, newStepInOrder(r, receivers, s.load))...)
 		}
 	}
 	return own, overdue
 }
 
-// claimWithinWindow claims as many of the free keys as the member's window has room for, beginning with its own.
-func (r *round) claimWithinWindow(own, overdue []string) {
-	window := max(minClaimWindow, r.local.List.Len()/keysPerClaimSlot)
+// claimWithinLimits claims as many of the free keys as the member's window has room for, beginning with its own. room is
+// the number of keys that fit under the ceiling.
+func (r *round) claimWithinLimits(own, overdue []string, room int) {
 	underWay := 0
 	for _, from := range r.local.Claims {
-		if isFree := from == (sessions.ID{}); isFree {
+		if isFree := from.IsZero(); isFree {
 			underWay++
 		}
 	}
-	underWay += r.takeFree(own, window-underWay)
-	r.takeFree(overdue, window/stepInWindowDivisor-underWay)
-}
-
-// receiversOfFreeKeys prefers the members that are the least likely to crash. A member that has just died also stays New
-// until its session expires.
-func receiversOfFreeKeys(members []*load) []*load {
-	if established := inState(members, Established); len(established) > 0 {
-		return established
+	claimUpTo := func(window int, keys []string) {
+		for _, key := range keys {
+			if underWay < window && !r.local.Busy[key] && (room > 0 || r.hasWaitedForOthers(r.view.freeSince[key])) {
+				r.claim(key, sessions.ID{})
+				underWay++
+				room--
+			}
+		}
 	}
-	return willingReceivers(members)
+	window := max(minClaimWindow, r.local.List.Len()/keysPerClaimSlot)
+	claimUpTo(window, own)
+	claimUpTo(window/stepInWindowDivisor, overdue)
 }
 
 // overdue returns the keys of another member's share that this member should take by now. One member steps in for each key
 // after claimPatience. Their number then doubles with each claimPatience, so that all members do not claim all keys at once.
 func (r *round) overdue(share []string, start time.Time, order stepInOrder) (keys []string) {
 	for _, key := range share {
-		since := r.view.freeSince[key]
-		if since.Before(start) {
-			since = start
-		}
+		since := latest(r.view.freeSince[key], start)
 		turns := 1 + bits.Len(uint(order.membersAhead(key)))
 		if r.hasPassed(since.Add(time.Duration(turns) * claimPatience)) {
 			keys = append(keys, key)
@@ -124,7 +126,7 @@ func newStepInOrder(r *round, receivers []*load, late *load) stepInOrder {
 	if index := slices.Index(others, self); index >= 0 {
 		return stepInOrder{index: index, size: len(others)}
 	}
-	rest := slices.DeleteFunc(inState(r.members, Established, New, Restarted), func(m *load) bool { return slices.Contains(receivers, m) })
+	rest := slices.DeleteFunc(accepting(r.members), func(m *load) bool { return slices.Contains(receivers, m) })
 	return stepInOrder{ahead: len(others), index: slices.Index(rest, self), size: len(rest)}
 }
 

@@ -8,25 +8,6 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-const (
-	// NewFor and RestartedFor are how long a member is New or Restarted, before it is Established. With imbalancePatience,
-	// both leave every member time to get its share within a minute.
-	NewFor       = 10 * time.Second
-	RestartedFor = 30 * time.Second
-	// imbalancePatience is how long the established members must have been out of balance before a running key moves. So
-	// members that join together get their keys in one step, and the functions of removed keys have time to return.
-	imbalancePatience = 20 * time.Second
-	// departurePatience is how long no running key moves after a member with keys has left. It is longer than a step of a
-	// rolling update, whose remaining steps restore the balance without further moves.
-	departurePatience = 30 * time.Second
-	// maxImbalance ends that wait, in case members keep leaving.
-	maxImbalance = 5 * time.Minute
-
-	// minTerm is how long a member that stays keeps a key, whoever waits for it. A waiter that had meant the former holder
-	// withdraws in that time.
-	minTerm = 2 * time.Second
-)
-
 // Local is what a member knows of itself, beside the view.
 type Local struct {
 	// Session is the zero ID while the process is not a member.
@@ -34,7 +15,15 @@ type Local struct {
 	State   State
 	// AcceptingSince is when the member last began to accept keys.
 	AcceptingSince time.Time
-	List           *List
+	// Processes is the number of processes in the cluster, which may not have joined yet. It is 0 if that is unknown.
+	Processes int
+
+	List *List
+	// ListedAt is when the member requested List. ListFailing says that a later request has failed, or hangs.
+	ListedAt    time.Time
+	ListFailing bool
+
+	Work Work
 	// Claims has the keys that the member has requested, and that the view does not show as granted yet. The value is the
 	// From of the Claim.
 	Claims map[string]sessions.ID
@@ -47,6 +36,7 @@ type Claim struct {
 	Key string
 	// From is the holder that the member should queue behind. It is the zero ID for a free key.
 	From sessions.ID
+	History
 }
 
 // A Plan is what one member should do now.
@@ -54,8 +44,16 @@ type Plan struct {
 	Take []Claim
 	// GiveUp has the keys whose term should end, because the next holder is waiting. It also has the claims to withdraw.
 	GiveUp []string
-	// Leaderless has the listed keys that have been free for some seconds, in alphabetical order.
-	Leaderless []string
+	// Leaderless has the listed keys that no member has held for some seconds. HeldOutside has those of them that are not free.
+	Leaderless, HeldOutside Sample
+	// IsFailing says that the member's state should be Failing.
+	IsFailing bool
+	// WantsList says that the member should request its list now, and not only at the next interval.
+	WantsList bool
+	// OthersCanList reports whether another member gets its list. Otherwise the source of the lists is probably down.
+	OthersCanList bool
+	// Receivers counts the members that accept keys.
+	Receivers int
 	// HasOtherReceiver reports whether any other member accepts keys.
 	HasOtherReceiver bool
 	// Next is when the plan changes even without an event, or the zero time.
@@ -69,6 +67,8 @@ type Planner struct {
 	lastJoin       time.Time
 	lastDeparture  time.Time // of a member that has had keys
 	imbalanceSince time.Time // zero while there is no imbalance
+	ceiling        ceiling
+	probation      probation
 }
 
 // Plan returns the member's next steps. The view must be synced, and must serve only this member.
@@ -76,20 +76,51 @@ func (p *Planner) Plan(view *View, local Local, now time.Time) Plan {
 	if view.list != local.List {
 		view.setList(local.List, now)
 	}
+	if !view.listedAt.Equal(local.ListedAt) {
+		view.confirmList(local.ListedAt, now)
+	}
+	view.self = cmp.Or(local.Session, view.self)
 	r := newRound(view, local, now)
+	r.plan.Receivers = len(accepting(r.members))
 	p.noteMembers(r)
+	r.checkLists()
 	r.giveUpKeys()
+	p.probation.plan(r)
 	p.rebalance(r) // before the loads include keys that nobody has requested yet, since those depend on the list
 	r.findLeaderlessKeys()
-	r.placeFreeKeys(p.lastJoin)
+	r.placeFreeKeys(p.lastJoin, p.ceiling.find(r))
 	r.placeAbandonedKeys()
 	return r.plan
+}
+
+// checkLists finds out whether the other members get their lists, and whether this member needs a newer one.
+func (r *round) checkLists() {
+	for _, m := range r.members {
+		if m.member == r.local.Session {
+			continue
+		}
+		// In an outage, the keys often fail before the next list does.
+		mostKeysFail := 2*m.report.Failing > m.keys
+		if m.report.State.Accepts() && !m.report.ListFailing && !mostKeysFail {
+			r.plan.OthersCanList = true
+		}
+		// An update waits for that member for as long as this one seems to get its list.
+		if m.report.State == NoList && m.report.ListFailing && r.hasPassed(r.local.ListedAt.Add(MaxListRetryDelay)) {
+			r.plan.WantsList = true
+		}
+	}
+	for key, release := range r.view.released {
+		if r.plan.WantsList {
+			break
+		}
+		r.plan.WantsList = r.local.List.Has(key) && r.hasPassed(release.at.Add(releasePatience))
+	}
 }
 
 // noteMembers records when members have joined and left.
 func (p *Planner) noteMembers(r *round) {
 	current := make(map[sessions.ID]bool, len(r.members))
-	for _, m := range inState(r.members, Established, New, Restarted) {
+	for _, m := range accepting(r.members) {
 		hadKeys, isKnown := p.hasHadKeys[m.member]
 		if !isKnown {
 			p.lastJoin = r.now
@@ -107,7 +138,8 @@ func (p *Planner) noteMembers(r *round) {
 // rebalance takes running keys from the members that have too many.
 func (p *Planner) rebalance(r *round) {
 	moves := transfers(withRoomForAShare(inState(r.members, Established)))
-	if len(moves) == 0 || r.local.State != Established {
+	// A member with an old list might queue for a key that the holder is about to remove.
+	if len(moves) == 0 || r.local.State != Established || r.local.ListFailing {
 		p.imbalanceSince = time.Time{}
 		return
 	}
@@ -124,7 +156,7 @@ func (p *Planner) rebalance(r *round) {
 		// There are fewer keys than the transfers need only if the lists differ.
 		end := min(t.skip+t.count, len(keys))
 		for _, key := range keys[max(end-t.count, 0):end] {
-			r.plan.Take = append(r.plan.Take, Claim{Key: key, From: t.from})
+			r.claim(key, t.from)
 		}
 	}
 }

@@ -16,7 +16,10 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-const prefix = "p/"
+const (
+	prefix = "p/"
+	ttl    = 10 * time.Second
+)
 
 // A world has members that see the same events, and carries out their plans.
 type world struct {
@@ -34,7 +37,7 @@ type planned struct {
 }
 
 func newWorld() *world {
-	w := &world{view: NewView(prefix), now: time.Unix(1e9, 0)}
+	w := &world{view: NewView(prefix, ttl), now: time.Unix(1e9, 0)}
 	w.apply(locktype.EventSynced, "", sessions.ID{}, "")
 	return w
 }
@@ -64,7 +67,7 @@ func numbered(count int) (keys []string) {
 
 func (w *world) join(state State, list *List) *planned {
 	m := &planned{Local: Local{Session: sessions.ID{Replica: uint64(w.token)}, State: state, AcceptingSince: w.now.Add(-time.Minute), List: list}}
-	m.view = NewView(prefix)
+	m.view = NewView(prefix, ttl)
 	for _, e := range w.events {
 		m.view.Apply(&e, w.now)
 	}
@@ -197,23 +200,32 @@ func TestMembersThatKeepLeavingDoNotBlockTheBalanceForGood(t *testing.T) {
 	require.Equal(t, maxImbalance, w.now.Sub(start))
 }
 
-func TestFreeKeysGoToTheMembersLeastLikelyToCrash(t *testing.T) {
-	w, list := newWorld(), listOf(t, numbered(6))
-	w.join("of a later release", list)
-	for _, state := range []State{Restarted, New, Established} {
-		best := w.join(state, list)
+func TestFreeKeysGoToTheMembersLeastLikelyToCrashUpToTheCeiling(t *testing.T) {
+	for _, c := range []struct {
+		states    []State
+		processes int
+		want      []int
+	}{
+		{states: []State{Restarted, New}, want: []int{0, 12}},
+		{states: []State{New, Established}, want: []int{0, 12}},
+		{states: []State{"of a later release", Restarted}, want: []int{0, 12}},
+		{states: []State{Restarted, New, Established}, want: []int{0, 4, 8}},
+		{states: []State{Restarted, Restarted, New, Established}, processes: 6, want: []int{2, 2, 4, 4}},
+		{states: []State{Established, Unhealthy, NoList, Stopping}, want: []int{8, 0, 0, 0}},
+		// The new members are the sessions of one process in a crash loop.
+		{states: []State{Established, New, New, New}, processes: 2, want: []int{12, 0, 0, 0}},
+	} {
+		w, list := newWorld(), listOf(t, numbered(12))
+		for _, state := range c.states {
+			m := w.join(state, list)
+			m.Processes = c.processes
+		}
 		w.planAfter(joinPatience)
-		claims := w.allClaims(t)
-		require.Len(t, claims, 6)
-		for _, m := range claims {
-			require.Same(t, best, m)
+		for claim, m := range w.allClaims(t) {
+			w.carryOut(m, claim)
 		}
-		for _, m := range w.members {
-			m.view.setList(nil, w.now) // or the keys would be overdue by the end
-		}
+		require.Equal(t, c.want, w.loads(), "%v", c.states)
 	}
-	w.join(New, list)
-	require.Len(t, w.plan(w.members[3]).Take, 6, "the new members may be the sessions of one process in a crash loop")
 }
 
 func TestTheShareOfADeadMemberIsDividedAmongTheOthers(t *testing.T) {
@@ -294,6 +306,7 @@ func TestOnlyEventsThatNeedAnAnswerAreUrgent(t *testing.T) {
 	w, list := newWorld(), listOf(t, []string{"a", "b"})
 	self, holder, waiter := w.join(Established, list).Session, w.join(Established, list).Session, w.join(Established, list).Session
 	w.view.setList(list, w.now)
+	w.view.self = self
 	stranger := sessions.ID{Replica: 99}
 	for i, step := range []struct {
 		kind    locktype.EventKind
@@ -313,7 +326,7 @@ func TestOnlyEventsThatNeedAnAnswerAreUrgent(t *testing.T) {
 	} {
 		w.apply(step.kind, step.key, step.session, "")
 		e := locktype.Event{Kind: step.kind, Name: prefix + step.key, Session: step.session}
-		require.Equal(t, step.want, w.view.UrgencyOf(&e, self), "step %d", i)
+		require.Equal(t, step.want, w.view.UrgencyOf(&e), "step %d", i)
 	}
 }
 

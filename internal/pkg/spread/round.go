@@ -2,6 +2,7 @@ package spread
 
 import (
 	"cmp"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -15,21 +16,31 @@ type round struct {
 	local Local
 	now   time.Time
 
-	// members is ordered newest first. So a tie goes to the member that a rolling update will not replace.
-	members []*load
-	byID    map[sessions.ID]*load
-	plan    Plan
+	// members is ordered by a hash of the prefix and the process. So each spread gives its ties to other processes.
+	members     []*load
+	newestFirst []*load
+	byID        map[sessions.ID]*load
+	plan        Plan
 }
 
 func newRound(view *View, local Local, now time.Time) *round {
 	r := &round{view: view, local: local, now: now, byID: make(map[sessions.ID]*load, len(view.members))}
-	for _, m := range slices.Backward(view.members) {
+	for i := range slices.Backward(view.members) {
+		m := &view.members[i]
 		// The keys that this member does not list count too. So all members see the same loads, and the keys come to rest.
-		l := &load{member: m.session, state: m.state, keys: len(view.heldBy[m.session]), listed: m.listed}
-		r.members = append(r.members, l)
+		l := &load{member: m.session, report: &m.report, keys: len(view.heldBy[m.session])}
+		r.newestFirst = append(r.newestFirst, l)
 		r.byID[m.session] = l
-		if m.session != local.Session && m.state.Accepts() {
+		if m.session != local.Session && m.report.State.Accepts() {
 			r.plan.HasOtherReceiver = true
+		}
+	}
+	r.members = slices.Clone(r.newestFirst)
+	prefixHash := hashed(view.prefix).hash
+	slices.SortStableFunc(r.members, func(a, b *load) int { return cmp.Compare(rank(prefixHash, a.member), rank(prefixHash, b.member)) })
+	for _, release := range view.released {
+		if now.Sub(release.at) < releasePatience { // the key is probably between two terms
+			r.countAsMoved(sessions.ID{}, release.by)
 		}
 	}
 	for _, l := range view.awaited {
@@ -39,6 +50,11 @@ func newRound(view *View, local Local, now time.Time) *round {
 		r.countAsMoved(r.nextOwner(view.locks[key]), local.Session)
 	}
 	return r
+}
+
+// rank returns a number that depends only on a spread and a process, and that seems random.
+func rank(prefixHash uint64, member sessions.ID) uint64 {
+	return rand.NewPCG(prefixHash, member.Replica).Uint64()
 }
 
 // countAsMoved moves one key between the loads of two sessions, which need not be members.
@@ -65,7 +81,7 @@ func (r *round) nextOwner(l *lock) sessions.ID {
 // stateOf returns the state of a member, or "" for any other session.
 func (r *round) stateOf(session sessions.ID) State {
 	if m := r.byID[session]; m != nil {
-		return m.state
+		return m.report.State
 	}
 	return ""
 }
@@ -85,21 +101,23 @@ func (r *round) hasPassed(t time.Time) bool {
 	if !r.now.Before(t) {
 		return true
 	}
-	if r.plan.Next.IsZero() || t.Before(r.plan.Next) {
-		r.plan.Next = t
-	}
+	r.planAgainAt(t)
 	return false
 }
 
-// takeFree claims up to limit of the free keys, and returns how many it has claimed.
-func (r *round) takeFree(keys []string, limit int) (count int) {
-	for _, key := range keys {
-		if count < limit && !r.local.Busy[key] {
-			r.plan.Take = append(r.plan.Take, Claim{Key: key})
-			count++
-		}
+func (r *round) planAgainAt(t time.Time) {
+	if r.plan.Next.IsZero() || t.Before(r.plan.Next) {
+		r.plan.Next = t
 	}
-	return count
+}
+
+// claim requests a key. from is its holder, or the zero ID.
+func (r *round) claim(key string, from sessions.ID) {
+	r.plan.Take = append(r.plan.Take, Claim{Key: key, From: from, History: r.historyOf(key)})
+}
+
+func (r *round) historyOf(key string) History {
+	return r.view.histories.of(key, r.view.locks[key], r.now).History
 }
 
 // movableKeys returns the listed keys of a holder that nobody waits for, in no order.
@@ -112,32 +130,32 @@ func (r *round) movableKeys(holder sessions.ID) (keys []string) {
 	return keys
 }
 
-// placeAbandonedKeys divides the keys of the members that leave. New members get their part, so that in a rolling update
-// the keys go straight to the pods that stay.
+// placeAbandonedKeys divides the keys of the members that leave. New members get their part, and win the ties. So in a
+// rolling update the keys go straight to the pods that stay.
 func (r *round) placeAbandonedKeys() {
 	if !r.accepts() {
 		return
 	}
 	var keys []string
-	for _, m := range inState(r.members, Stopping, Unhealthy) {
+	for _, m := range inState(r.members, Stopping) {
 		keys = append(keys, r.movableKeys(m.member)...)
 	}
 	sortByHash(keys)
-	receivers := willingReceivers(r.members)
-	for i, share := range fill(receivers, len(keys)) {
-		if receivers[i].member == r.local.Session {
-			for _, key := range keys[:share] {
-				r.plan.Take = append(r.plan.Take, Claim{Key: key, From: r.view.locks[key].holder()})
+	ceiling := twiceAShare(r.allKeys(), len(accepting(r.members))) // a running key does not wait for processes that are away
+	for _, s := range divide(len(keys), ceiling, inState(r.newestFirst, Established, New), inState(r.newestFirst, Restarted)) {
+		if s.member == r.local.Session {
+			for _, key := range keys[:s.count] {
+				r.claim(key, r.view.locks[key].holder())
 			}
 		}
-		keys = keys[share:]
+		keys = keys[s.count:]
 	}
 }
 
 // oldestKeys returns the movable keys of a holder. The keys that have run longest come first, so that no key moves much
-// more often than the others.
+// more often than the others. A key that may kill its process stays where it is, or its wait would begin again.
 func (r *round) oldestKeys(holder sessions.ID) []string {
-	keys := r.movableKeys(holder)
+	keys := slices.DeleteFunc(r.movableKeys(holder), func(key string) bool { return r.historyOf(key).Deaths >= suspectDeaths })
 	slices.SortFunc(keys, func(a, b string) int {
 		return cmp.Or(cmp.Compare(r.view.locks[a].token, r.view.locks[b].token), strings.Compare(a, b))
 	})
@@ -167,5 +185,6 @@ func (r *round) shouldGiveUp(key string, l *lock) bool {
 		return true
 	}
 	// A waiter that is not a member is a candidate of election.Run, which waits for every key.
-	return r.stateOf(l.successor()).Accepts() && r.hasPassed(l.grantedAt.Add(minTerm))
+	successor := r.stateOf(l.successor())
+	return (successor.Accepts() || successor == Failing) && r.hasPassed(l.grantedAt.Add(minTerm))
 }

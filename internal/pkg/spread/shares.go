@@ -1,6 +1,8 @@
 package spread
 
 import (
+	"cmp"
+	"math"
 	"slices"
 
 	"github.com/quorumlock/quorumlock/sessions"
@@ -12,29 +14,23 @@ import (
 // A load is the number of keys that a member holds or is about to get.
 type load struct {
 	member sessions.ID
-	state  State
+	report *Report
 	keys   int
-	listed int // the length of the member's list
 }
 
 // inState returns the members that have one of the states, in the same order.
 func inState(members []*load, states ...State) []*load {
-	return slices.DeleteFunc(slices.Clone(members), func(m *load) bool { return !slices.Contains(states, m.state) })
+	return slices.DeleteFunc(slices.Clone(members), func(m *load) bool { return !slices.Contains(states, m.report.State) })
 }
 
-// willingReceivers returns the members that accept keys. Those that follow a crash count only if there are no others.
-func willingReceivers(members []*load) []*load {
-	if receivers := inState(members, Established, New); len(receivers) > 0 {
-		return receivers
-	}
-	return inState(members, Restarted)
-}
+// accepting returns the members that accept keys.
+func accepting(members []*load) []*load { return inState(members, Established, New, Restarted) }
 
 // withRoomForAShare leaves out the members whose list is shorter than an even share. The keys that were meant for them would
 // never move, and the other members would stay uneven.
 func withRoomForAShare(members []*load) []*load {
 	even := evenShare(members)
-	return slices.DeleteFunc(members, func(m *load) bool { return m.listed < even })
+	return slices.DeleteFunc(members, func(m *load) bool { return m.report.Keys < even })
 }
 
 // evenShare returns the average number of keys, rounded down.
@@ -47,21 +43,47 @@ func totalKeys(members []*load) (total int) {
 	return total
 }
 
-// fill adds count keys to the members with the fewest keys, and returns how many each member gets. Of members with
-// equally many keys, the first is preferred.
-func fill(members []*load, count int) (shares []int) {
-	shares = make([]int, len(members))
-	for count > 0 && len(members) > 0 {
-		fewest := slices.MinFunc(members, func(a, b *load) int { return a.keys - b.keys }).keys
-		for i, m := range members {
-			if m.keys == fewest && count > 0 {
-				m.keys++
-				shares[i]++
+// A share is the number of keys that a member gets.
+type share struct {
+	*load
+	count int
+}
+
+// divide adds count keys to the loads of the first group of members. It goes on to the next group with the keys that do
+// not fit under the ceiling. The keys that fit nowhere go to the first group after all.
+func divide(count, ceiling int, groups ...[]*load) (shares []share) {
+	first := 0
+	for _, group := range groups {
+		if len(shares) > 0 && count == 0 {
+			break
+		}
+		for _, m := range group {
+			shares = append(shares, share{load: m})
+		}
+		first = cmp.Or(first, len(group))
+		count = fill(shares[len(shares)-len(group):], count, ceiling)
+	}
+	fill(shares[:first], count, math.MaxInt)
+	return shares
+}
+
+// fill adds up to count keys to the members with the fewest keys, and returns how many are left. Of members with equally
+// many keys, the first is preferred.
+func fill(shares []share, count, ceiling int) (left int) {
+	for count > 0 && len(shares) > 0 {
+		fewest := slices.MinFunc(shares, func(a, b share) int { return a.keys - b.keys }).keys
+		if fewest >= ceiling {
+			break
+		}
+		for i := range shares {
+			if s := &shares[i]; s.keys == fewest && count > 0 {
+				s.keys++
+				s.count++
 				count--
 			}
 		}
 	}
-	return shares
+	return count
 }
 
 // A transfer moves a number of running keys from one member to another.
@@ -94,16 +116,18 @@ func surpluses(members []*load) []int {
 	even := evenShare(members)
 	remainder := totalKeys(members) - even*len(members)
 	surplus := make([]int, len(members))
-	// Some members have one key more than the others. It saves a move to choose those that have that key already.
+	// Some members have one key more than the others. It saves a move to choose those that have that key already. But a
+	// crowded process may have the extra key of many small spreads.
+	keepsExtraKey := func(m *load) bool { return m.keys > even && !m.report.IsCrowded }
 	for i, m := range members {
 		surplus[i] = m.keys - even
-		if m.keys > even && remainder > 0 {
+		if keepsExtraKey(m) && remainder > 0 {
 			surplus[i]--
 			remainder--
 		}
 	}
 	for i, m := range members {
-		if m.keys <= even && remainder > 0 {
+		if !keepsExtraKey(m) && remainder > 0 {
 			surplus[i]--
 			remainder--
 		}

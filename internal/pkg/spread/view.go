@@ -2,27 +2,36 @@ package spread
 
 import (
 	"cmp"
+	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A View is what a watch of the prefix has shown of the members and of the locks of the keys.
+// A View is what one member's watch of the prefix has shown of the members and of the locks of the keys.
 type View struct {
 	prefix  string
-	synced  bool     // the snapshot is complete
-	members []member // oldest first
-	locks   lockSet  // a free key has no entry
+	self    sessions.ID // the member's session at the last plan in which it had one
+	synced  bool        // the snapshot is complete
+	members []member    // oldest first
+	locks   lockSet     // a free key has no entry
 
 	// These indexes let a plan look only at the keys that may move.
-	heldBy    map[sessions.ID]lockSet
-	awaited   lockSet              // the locks that have waiters
-	list      *List                // of the last plan
-	freeSince map[string]time.Time // the free keys of that list
+	heldBy  map[sessions.ID]lockSet
+	awaited KeyMap[*lock] // the locks that have waiters
+	vacancies
+
+	histories histories
+	// Until outageUntil, a lost lock is no sign of a death.
+	outageUntil time.Time
+	// beforeGap has the locks of the members as they were before the watch missed events, until it is synced again.
+	beforeGap []*lock
 }
 
 // A lockSet holds locks by key.
@@ -36,8 +45,7 @@ type request struct {
 
 type member struct {
 	request
-	state  State
-	listed int
+	report Report
 }
 
 type lock struct {
@@ -45,7 +53,7 @@ type lock struct {
 	holders   []request // several only if another program has taken the name in shared or counted mode
 	waiters   []request
 	token     fencing.Token
-	grantedAt time.Time // when the view learned of the grant
+	grantedAt time.Time // when the view learned of the grant; for a snapshot, by the clock of another process
 }
 
 // holder returns the session that holds the lock, or the zero ID.
@@ -61,31 +69,73 @@ func firstSession(requests []request) sessions.ID {
 	return requests[0].session
 }
 
-// NewView returns a view that has seen no event.
-func NewView(prefix string) *View {
-	v := &View{prefix: prefix, freeSince: make(map[string]time.Time)}
+// NewView returns a view that has seen no event. ttl is that of the members' sessions.
+func NewView(prefix string, ttl time.Duration) *View {
+	v := &View{prefix: prefix, histories: histories{trial: TrialPeriod + ttl, pasts: make(map[string]keyPast)}}
 	v.forgetLocks()
 	return v
 }
 
 func (v *View) forgetLocks() {
+	if v.synced {
+		for _, m := range v.members {
+			if m.report.State.Accepts() {
+				v.beforeGap = slices.AppendSeq(v.beforeGap, maps.Values(v.heldBy[m.session]))
+			}
+		}
+	}
 	v.synced = false
 	v.members = nil
 	v.locks = make(lockSet)
 	v.heldBy = make(map[sessions.ID]lockSet)
-	v.awaited = make(lockSet)
+	v.awaited = nil
 }
 
-// setList finds the free keys of a list.
-func (v *View) setList(list *List, now time.Time) {
-	freeSince := make(map[string]time.Time)
-	for _, k := range list.all() {
-		if v.locks[k.key] == nil {
-			freeSince[k.key] = cmp.Or(v.freeSince[k.key], now)
+// closeGap finds out how the holds have ended whose end the watch has missed.
+func (v *View) closeGap(now time.Time) {
+	for _, l := range v.beforeGap {
+		if v.locks[l.key] == nil {
+			isLost := v.stateOf(l.holder()) == ""
+			v.endHold(l, isLost, now)
+			v.vacate(l.key, l.holder(), isLost, now)
 		}
 	}
-	v.list = list
-	v.freeSince = freeSince
+	v.beforeGap = nil
+}
+
+// setList finds the keys of a list that no member holds.
+func (v *View) setList(list *List, now time.Time) {
+	former := v.vacancies
+	v.vacancies = vacancies{list: list, listedAt: former.listedAt, released: former.released}
+	isMember := make(map[sessions.ID]bool, len(v.members))
+	for _, m := range v.members {
+		isMember[m.session] = true
+	}
+	for _, k := range list.all() {
+		_, isReleased := v.released[k.key]
+		if l := v.locks[k.key]; l != nil {
+			v.occupy(k.key, isMember[l.holder()], cmp.Or(former.outsideSince[k.key], now))
+		} else if !isReleased {
+			v.freeSince.Set(k.key, cmp.Or(former.freeSince[k.key], now))
+		}
+	}
+	if list != nil {
+		maps.DeleteFunc(v.histories.pasts, func(key string, _ keyPast) bool { return !list.Has(key) })
+	}
+}
+
+// SetOutage says that this member has lost its session, which suggests that the cluster has lacked a quorum. The sessions
+// of other members may then expire until the given time, although their processes live.
+func (v *View) SetOutage(until time.Time) { v.outageUntil = until }
+
+// stateOf returns the state of a member, or "" for any other session.
+func (v *View) stateOf(session sessions.ID) State {
+	for i := range v.members {
+		if v.members[i].session == session {
+			return v.members[i].report.State
+		}
+	}
+	return ""
 }
 
 // Synced reports whether the view is complete.
@@ -108,20 +158,20 @@ const (
 	Urgent                    // a key may be waiting for this member
 )
 
-// UrgencyOf returns the urgency of an event that was just applied, for the member with this session.
-func (v *View) UrgencyOf(e *locktype.Event, self sessions.ID) Urgency {
+// UrgencyOf returns the urgency of an event that was just applied.
+func (v *View) UrgencyOf(e *locktype.Event) Urgency {
 	key, isAboutOneLock := strings.CutPrefix(e.Name, v.prefix)
 	if !isAboutOneLock || key == LockSuffix {
 		return Urgent
 	}
 	l := v.locks[key]
-	isFree := l == nil
+	_, isFree := v.freeSince[key]
 	switch {
-	case isFree && v.list.Has(key):
+	case isFree:
 		return Urgent
-	case !isFree && (l.holder() == self || l.successor() == self):
+	case l != nil && (l.holder() == v.self || l.successor() == v.self):
 		return Urgent
-	case slices.ContainsFunc(v.members, func(m member) bool { return m.session == e.Session }), v.list.Has(key):
+	case v.stateOf(e.Session) != "", v.list.Has(key):
 		return Eventual
 	}
 	return Irrelevant
@@ -134,6 +184,7 @@ func (v *View) Apply(e *locktype.Event, now time.Time) {
 		v.forgetLocks()
 	case locktype.EventSynced:
 		v.synced = true
+		v.closeGap(now)
 		v.setList(v.list, now)
 	case locktype.EventSnapshot:
 		for i := range e.Locks {
@@ -148,6 +199,9 @@ func (v *View) Apply(e *locktype.Event, now time.Time) {
 func (v *View) applySnapshot(info *locktype.LockInfo, now time.Time) {
 	for _, h := range info.Holders {
 		v.applyChange(&locktype.Event{Kind: locktype.EventGranted, Name: info.Name, Session: h.Session, Hold: h.Hold, Token: h.Token, Value: h.Value}, now)
+		if l := v.locks[strings.TrimPrefix(info.Name, v.prefix)]; l != nil && !h.AcquiredAt.IsZero() && h.AcquiredAt.Before(now) {
+			l.grantedAt = h.AcquiredAt
+		}
 	}
 	for _, w := range info.Waiters {
 		v.applyChange(&locktype.Event{Kind: locktype.EventQueued, Name: info.Name, Session: w.Session, Hold: w.Hold}, now)
@@ -155,26 +209,39 @@ func (v *View) applySnapshot(info *locktype.LockInfo, now time.Time) {
 }
 
 func (v *View) applyChange(e *locktype.Event, now time.Time) {
-	if key := strings.TrimPrefix(e.Name, v.prefix); key == LockSuffix {
-		v.applyToMembers(e)
-	} else {
+	key, hasSuffix := strings.CutSuffix(strings.TrimPrefix(e.Name, v.prefix), LockSuffix)
+	switch {
+	case !hasSuffix:
 		v.applyToKey(key, e, now)
+	case key == "":
+		v.applyToMembers(e, now)
+	case e.Kind == locktype.EventGranted, e.Kind == locktype.EventValue:
+		// A record outlasts its lock, since the events of a dead session arrive in no order.
+		if record, ok := ParseRecord(e.Value); ok && (v.list == nil || v.list.Has(key)) {
+			v.histories.applyRecord(strings.Clone(key), e.Session, record)
+		}
 	}
 }
 
-func (v *View) applyToMembers(e *locktype.Event) {
+func (v *View) applyToMembers(e *locktype.Event, now time.Time) {
 	r := request{e.Session, e.Hold}
 	index := slices.IndexFunc(v.members, func(m member) bool { return m.request == r })
 	report, isReport := ParseReport(e.Value)
 	switch {
 	case e.Kind == locktype.EventGranted && isReport:
-		v.members = append(v.members, member{request: r, state: report.State, listed: report.Keys})
+		v.members = append(v.members, member{request: r, report: report})
+		for key := range v.heldBy[e.Session] { // with several Raft groups, the keys may have arrived first
+			v.outsideSince.Delete(key)
+		}
 	case index < 0:
+		return
 	case e.Kind == locktype.EventValue:
-		v.members[index].state = report.State
-		v.members[index].listed = report.Keys
+		v.members[index].report = report
 	case e.Kind == locktype.EventReleased, e.Kind == locktype.EventLost:
 		v.members = slices.Delete(v.members, index, index+1)
+	}
+	if !v.stateOf(e.Session).Accepts() {
+		v.freeLastReleases(e.Session, now)
 	}
 }
 
@@ -194,31 +261,60 @@ func (v *View) applyToKey(key string, e *locktype.Event, now time.Time) {
 	case locktype.EventQueued:
 		l.waiters = append(l.waiters, r)
 	case locktype.EventLeft, locktype.EventReleased, locktype.EventLost:
+		if len(l.holders) > 0 && l.holders[0] == r {
+			v.endHold(l, errors.Is(e.Cause, errs.ErrSessionExpired), now)
+		}
 		l.waiters = without(l.waiters, r)
 		l.holders = without(l.holders, r)
 	}
 	if len(l.holders) > 0 || len(l.waiters) > 0 {
-		v.add(l)
-	} else if v.list.Has(l.key) {
-		v.freeSince[l.key] = now
+		v.add(l, now)
+	} else {
+		v.vacate(l.key, e.Session, e.Kind != locktype.EventReleased, now)
 	}
 }
 
-func (v *View) add(l *lock) {
+// endHold adds the end of a hold to the history of its key.
+func (v *View) endHold(l *lock, hasExpired bool, now time.Time) {
+	how := released
+	switch {
+	case !v.list.Has(l.key):
+		return
+	case !hasExpired && v.stateOf(l.holder()) == Failing:
+		how = releasedAsFailing
+	case !hasExpired, l.holder() == v.self: // this process lives
+	case now.Before(v.outageUntil):
+		how = lostInOutage
+	default:
+		how = lostByDeath
+	}
+	v.histories.applyEnding(l, how, now)
+}
+
+// vacate records that nobody holds or wants a key any more.
+func (v *View) vacate(key string, last sessions.ID, isLost bool, now time.Time) {
+	if !isLost && last != v.self && v.stateOf(last).Accepts() {
+		v.release(key, last, now)
+	} else {
+		v.free(key, now)
+	}
+}
+
+func (v *View) add(l *lock, now time.Time) {
 	v.locks[l.key] = l
-	delete(v.freeSince, l.key)
+	v.occupy(l.key, v.stateOf(l.holder()) != "", now)
 	if v.heldBy[l.holder()] == nil {
 		v.heldBy[l.holder()] = make(lockSet)
 	}
 	v.heldBy[l.holder()][l.key] = l
 	if len(l.waiters) > 0 {
-		v.awaited[l.key] = l
+		v.awaited.Set(l.key, l)
 	}
 }
 
 func (v *View) remove(l *lock) {
 	delete(v.locks, l.key)
-	delete(v.awaited, l.key)
+	v.awaited.Delete(l.key)
 	delete(v.heldBy[l.holder()], l.key)
 	if len(v.heldBy[l.holder()]) == 0 {
 		delete(v.heldBy, l.holder())

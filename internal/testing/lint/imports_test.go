@@ -17,7 +17,7 @@ var mayImport = map[string][]string{
 	// Small packages that several layers use.
 	"internal/pkg/...":       {},
 	"internal/pkg/check":     {"locktype", "internal/state/wire", "internal/pkg/limits", "internal/pkg/shard"},
-	"internal/pkg/spread":    {"locktype", "queue", "sessions", "fencing", "internal/state/wire", "internal/pkg/check", "internal/pkg/shard"},
+	"internal/pkg/spread":    {"locktype", "queue", "sessions", "fencing", "internal/state/wire", "internal/pkg/check", "internal/pkg/errs", "internal/pkg/shard"},
 	"internal/pkg/cron":      {"locktype", "internal/state/wire", "internal/pkg/check", "internal/pkg/limits"},
 	"internal/pkg/errs":      {"sessions", "internal/engine/raft"},
 	"internal/pkg/histogram": {"locktype"},

@@ -1,0 +1,93 @@
+package election
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/pkg/spread"
+)
+
+// keyMayKill says in the node's warning why a key is failing.
+const keyMayKill = "it may kill its process"
+
+// keyTrials holds a member's keys that are on trial: a process has died soon after it started them, and they have not
+// run for spread.TrialPeriod since.
+type keyTrials struct {
+	*spreadCall
+	failures *keyFailures
+
+	mu      sync.Mutex
+	records int                // the locks that are held for a spread.Record
+	deadly  spread.KeyMap[int] // the deaths of the keys that have enough to be named
+}
+
+// begin publishes the deaths of a key, and waits as long as they demand, or until the key's first term t has ended. The
+// trial then continues in the background. end must be called once ctx has ended.
+func (k *keyTrials) begin(ctx context.Context, claim spread.Claim, t *Term) (end func()) {
+	wait := claim.Wait()
+	record := spread.Record{Deaths: claim.Deaths, IsRunning: wait == 0}
+	// The key must run even if this lock is refused, as by a quota. The other members then count its deaths by themselves.
+	hold, _ := t.hold.Session().TryAcquire(ctx, t.Name()+spread.LockSuffix, quorumlock.Shared(), quorumlock.Value(record.Encode()))
+	publish := func(record spread.Record) {
+		if hold != nil {
+			_ = hold.SetValue(ctx, record.Encode()) // after an error, a death may be counted once too often or not at all
+		}
+	}
+	remove := k.add(claim, hold != nil)
+	if wait > 0 {
+		err := fmt.Errorf("%d processes have died soon after they started it, so it waits for %v", claim.Deaths, wait.Round(time.Second))
+		k.log.Warn("a key may kill its process", "key", claim.Key, "err", err)
+		k.failures.set(claim.Key, keyMayKill, err, false /* blamesMember */)
+		if sleep(t.ctx, wait) == nil {
+			publish(spread.Record{Deaths: claim.Deaths, IsRunning: true})
+		}
+	}
+	var trial sync.WaitGroup
+	trial.Go(func() {
+		defer remove()
+		if sleep(ctx, spread.TrialPeriod) == nil {
+			publish(spread.Record{})
+		}
+		if hold != nil {
+			_ = hold.Release(ctx) // after an error, the lock is lost or its release continues in the background
+		}
+	})
+	return trial.Wait
+}
+
+func (k *keyTrials) add(claim spread.Claim, hasRecord bool) (remove func()) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	records := 0
+	if hasRecord {
+		records = 1
+	}
+	k.records += records
+	if claim.Deaths >= spread.DeadlyDeaths {
+		k.deadly.Set(claim.Key, claim.Deaths)
+	}
+	k.wake()
+	return func() {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		k.records -= records
+		k.deadly.Delete(claim.Key)
+		k.wake()
+	}
+}
+
+// summary returns the number of locks that are held for records, and the key for SpreadStats.DeadlyKey.
+func (k *keyTrials) summary() (records int, deadliest string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	most := 0
+	for key, deaths := range k.deadly {
+		if deaths > most || deaths == most && key < deadliest {
+			deadliest, most = key, deaths
+		}
+	}
+	return k.records, deadliest
+}

@@ -1,0 +1,70 @@
+package spread
+
+import (
+	"slices"
+	"time"
+)
+
+// A ceiling finds how many keys a member may take: twice an even share. Otherwise the first process to start or to
+// recover would take all keys, and might collapse under them.
+//
+// The share also counts the processes that are away, which means that they accept no keys. It counts each for
+// ceilingPatience only, since some processes never join the spread.
+type ceiling struct {
+	// awaySince[i] is since when more than i processes have been away. Processes that are not members have no names.
+	awaySince []time.Time
+}
+
+// find returns the ceiling for the free keys of a round.
+func (c *ceiling) find(r *round) int {
+	keys := r.allKeys()
+	processes := r.countProcesses()
+	receivers := slices.DeleteFunc(accepting(r.members), func(m *load) bool { return m.report.Keys*processes < keys })
+	away := max(processes-len(receivers), 0)
+	c.awaySince = c.awaySince[:min(len(c.awaySince), away)]
+	for len(c.awaySince) < away {
+		c.awaySince = append(c.awaySince, r.now)
+	}
+	for _, since := range c.awaySince {
+		if len(r.view.freeSince) == 0 || !r.hasWaitedForOthers(since) {
+			break
+		}
+		processes--
+	}
+	return twiceAShare(keys, processes)
+}
+
+func twiceAShare(keys, members int) int {
+	members = max(members, 1)
+	return (2*keys + members - 1) / members
+}
+
+// allKeys returns the number of keys in the spread. It exceeds this member's list if the lists differ.
+func (r *round) allKeys() int {
+	return max(r.local.List.Len(), totalKeys(r.members)+len(r.view.freeSince))
+}
+
+// countProcesses returns the number of processes that run keys, or may soon do so.
+func (r *round) countProcesses() int {
+	stopping := len(inState(r.members, Stopping))
+	members := len(r.members) - stopping
+	if r.local.Processes == 0 {
+		return members
+	}
+	// A process in a crash loop leaves several young members behind, until their sessions expire.
+	young := len(inState(r.members, New, Restarted))
+	return max(r.local.Processes-stopping, members-young)
+}
+
+// hasWaitedForOthers reports whether ceilingPatience has passed since a time, and since this member began to accept keys.
+// After an outage, the others may recover a little later.
+func (r *round) hasWaitedForOthers(since time.Time) bool {
+	return r.hasPassed(latest(since, r.local.AcceptingSince).Add(ceilingPatience))
+}
+
+func latest(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

@@ -1,0 +1,131 @@
+package spread
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"github.com/quorumlock/quorumlock/sessions"
+)
+
+const (
+	// suspectDeaths is the number of deaths from which a key waits before it starts. One death says little: any machine may
+	// die soon after an update.
+	suspectDeaths = 2
+	// DeadlyDeaths is the number of deaths from which a key is named as their cause. The waits have by then separated it from
+	// the keys that moved with it.
+	DeadlyDeaths = 3
+	// waitGrowth is the factor by which each further death lengthens the wait.
+	waitGrowth = 4
+)
+
+// A History is what has happened to a key on its former holders. The zero value is that of a harmless key.
+type History struct {
+	// Deaths counts the processes that have died within TrialPeriod of starting the key. It is reset when one survives.
+	Deaths int
+	// FailsAnywhere says that two Failing members have given the key up. So its failure says nothing about a third.
+	FailsAnywhere bool
+}
+
+// Wait returns how long the key's next holder waits before it starts the key. The wait is random, so that keys which have
+// moved together start apart, and the next death hits fewer of them.
+func (h History) Wait() time.Duration {
+	if h.Deaths < suspectDeaths {
+		return 0
+	}
+	wait := minWaitAfterDeaths
+	for deaths := suspectDeaths; deaths < h.Deaths && wait < maxWaitAfterDeaths; deaths++ {
+		wait = min(waitGrowth*wait, maxWaitAfterDeaths)
+	}
+	return wait/2 + rand.N(wait)
+}
+
+// A keyPast is a History, with what is needed to continue it.
+type keyPast struct {
+	History
+	recorder  sessions.ID // the holder that has published the last Record
+	isRunning bool        // by that Record
+	failedOn  sessions.ID // the last Failing member that has given the key up
+}
+
+// An ending says how the hold of a key has ended.
+type ending int
+
+const (
+	released ending = iota
+	releasedAsFailing
+	// lostInOutage is a loss that the observer has shared. So the holder has probably only lacked a quorum.
+	lostInOutage
+	lostByDeath
+)
+
+// histories derives the History of keys from what a member has seen. A harmless key has no entry.
+type histories struct {
+	// trial is TrialPeriod plus the time that the cluster needs to notice a death.
+	trial time.Duration
+	pasts map[string]keyPast
+}
+
+// of returns the past of a key. l is the key's lock, or nil.
+func (h *histories) of(key string, l *lock, now time.Time) keyPast {
+	past := h.pasts[key]
+	if l == nil || len(l.holders) == 0 {
+		return past
+	}
+	age := now.Sub(l.grantedAt)
+	if age >= h.trial && !past.hasRecord(l, now) {
+		past.Deaths = 0
+	}
+	if age >= forgetFailuresAfter {
+		past.FailsAnywhere = false
+		past.failedOn = sessions.ID{}
+	}
+	return past
+}
+
+func (h *histories) set(key string, past keyPast) {
+	if past.Deaths == 0 {
+		past.recorder = sessions.ID{}
+		past.isRunning = false
+	}
+	if past == (keyPast{}) {
+		delete(h.pasts, key)
+	} else {
+		h.pasts[key] = past
+	}
+}
+
+// applyRecord takes in what the holder of a key has published.
+func (h *histories) applyRecord(key string, holder sessions.ID, record Record) {
+	past := h.pasts[key]
+	if record.Deaths == 0 {
+		past.Deaths = 0
+	}
+	past.Deaths = max(past.Deaths, record.Deaths) // a holder that has just joined may have missed a death
+	past.recorder = holder
+	past.isRunning = record.IsRunning
+	h.set(key, past)
+}
+
+// applyEnding takes in the end of a hold. l must still show that hold.
+func (h *histories) applyEnding(l *lock, how ending, now time.Time) {
+	past := h.of(l.key, l, now)
+	switch {
+	case how == released:
+	case how == releasedAsFailing:
+		past.FailsAnywhere = past.FailsAnywhere || !past.failedOn.IsZero() && past.failedOn != l.holder()
+		past.failedOn = l.holder()
+	case past.hasRecord(l, now):
+		// This counts in an outage too. Among three processes, a key that kills one after the other causes the outage.
+		if past.isRunning {
+			past.Deaths++
+		}
+	case how == lostByDeath && now.Sub(l.grantedAt) < h.trial:
+		past.Deaths++
+	}
+	h.set(l.key, past)
+}
+
+// hasRecord reports whether the Record of a held key still applies. The watch may have missed the record's end.
+func (past keyPast) hasRecord(l *lock, now time.Time) bool {
+	return past.recorder == l.holder() && now.Sub(l.grantedAt) < 2*maxWaitAfterDeaths
+}

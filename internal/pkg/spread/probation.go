@@ -1,0 +1,130 @@
+package spread
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// Work says how the functions of a member's keys are doing.
+type Work struct {
+	// Working counts the keys that are not failing. Failed counts those whose function fails, except keys that fail anywhere.
+	Working, Failed int
+	// LastFailedStart is when the latest call that has failed began.
+	LastFailedStart time.Time
+	// RecoveryTime is how long a call must last to outlast the failures that the member has seen.
+	RecoveryTime time.Duration
+}
+
+// nearlyAllFail allows for a few keys that have nothing to do, and so do not notice the fault.
+func (w Work) nearlyAllFail() bool { return w.Failed > 0 && w.Failed >= 9*w.Working }
+
+// A probation decides whether this member is Failing: its keys fail, although keys work on another member. Such a member
+// gives up its keys. Now and then it takes one running key as a probe, and it accepts keys again once that key works.
+type probation struct {
+	isFailing    bool
+	suspectSince time.Time // zero unless the member will be Failing if nothing changes
+	endedAt      time.Time // when the member last stopped being Failing
+
+	pause     time.Duration // before the next probe
+	probeAt   time.Time     // when the probe is due, or when it began
+	probe     string        // its key, or "" during the pause
+	heldSince time.Time     // of that key
+}
+
+func (p *probation) plan(r *round) {
+	switch {
+	case !p.isFailing:
+		p.watchWork(r)
+	case !r.plan.HasOtherReceiver:
+		p.end(r.now) // a process that may fail is better than none
+	case p.probe == "":
+		p.startProbe(r)
+	default:
+		p.followProbe(r)
+	}
+	r.plan.IsFailing = p.isFailing
+	// The others must know the state first, or they would take the keys for removed.
+	if p.isFailing && r.stateOf(r.local.Session) == Failing {
+		r.giveUpAllBut(p.probe)
+	}
+}
+
+func (p *probation) watchWork(r *round) {
+	if !r.accepts() || !r.local.Work.nearlyAllFail() || len(r.workingOthers()) == 0 {
+		p.suspectSince = time.Time{}
+		return
+	}
+	p.suspectSince = cmp.Or(p.suspectSince, r.now)
+	// A key counts as failing for a while after an outage has ended. So a call must have failed that began later.
+	if r.hasPassed(p.suspectSince.Add(failingPatience)) && r.local.Work.LastFailedStart.After(p.suspectSince) {
+		p.isFailing = true
+		if r.now.Sub(p.endedAt) > forgetFailuresAfter {
+			p.pause = 0
+		}
+		p.putOffProbe(r)
+	}
+}
+
+func (p *probation) putOffProbe(r *round) {
+	p.pause = min(max(2*p.pause, minProbePause), maxProbePause)
+	p.probeAt = r.now.Add(p.pause)
+	p.probe = ""
+	r.planAgainAt(p.probeAt)
+}
+
+// startProbe asks the busiest member for its oldest key, which is the most likely to work.
+func (p *probation) startProbe(r *round) {
+	donors := r.workingOthers()
+	if !r.hasPassed(p.probeAt) || len(donors) == 0 || r.stateOf(r.local.Session) != Failing {
+		return
+	}
+	donor := slices.MaxFunc(donors, func(a, b *load) int { return a.keys - b.keys })
+	keys := r.oldestKeys(donor.member)
+	if donor.keys < 2 || len(keys) == 0 {
+		p.end(r.now) // the balance would give this member no key, so no key needs to be interrupted
+		return
+	}
+	p.probe = keys[0]
+	p.probeAt = r.now
+	p.heldSince = time.Time{}
+	r.claim(p.probe, donor.member)
+	r.planAgainAt(r.now.Add(probePatience))
+}
+
+func (p *probation) followProbe(r *round) {
+	if r.view.Holds(r.local.Session, p.probe) {
+		p.heldSince = cmp.Or(p.heldSince, r.now)
+	}
+	work := r.local.Work
+	switch {
+	case work.Working == 0, !work.LastFailedStart.Before(p.probeAt):
+		p.putOffProbe(r)
+	case p.heldSince.IsZero():
+		if r.hasPassed(p.probeAt.Add(probePatience)) {
+			p.putOffProbe(r)
+		}
+	case r.hasPassed(p.heldSince.Add(work.RecoveryTime)):
+		p.end(r.now)
+	}
+}
+
+func (p *probation) end(now time.Time) { *p = probation{pause: p.pause, endedAt: now} }
+
+// workingOthers returns the other members on which most keys work.
+func (r *round) workingOthers() []*load {
+	return slices.DeleteFunc(accepting(r.members), func(m *load) bool {
+		return m.member == r.local.Session || m.keys <= 2*m.report.Failing
+	})
+}
+
+// giveUpAllBut ends all terms and claims of this member, except that of one key.
+func (r *round) giveUpAllBut(kept string) {
+	for key := range r.view.heldBy[r.local.Session] {
+		r.plan.GiveUp = append(r.plan.GiveUp, key)
+	}
+	for key := range r.local.Claims {
+		r.plan.GiveUp = append(r.plan.GiveUp, key)
+	}
+	r.plan.GiveUp = slices.DeleteFunc(r.plan.GiveUp, func(key string) bool { return key == kept })
+}
