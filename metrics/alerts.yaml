@@ -155,10 +155,11 @@ groups:
           summary: The key {{ or $labels.exported_key $labels.key | printf "%q" }} of the spread {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} kills the processes that run it
           description: Several processes have died soon after they started it. It is tried again after a pause, and may kill another. Take it off the list, or repair the function. The alert ends about 15 minutes after that.
       - alert: QuorumlockSpreadProcessFailing
-        # A process on which no key works gives its keys away, so it has no failing keys. At least every five minutes it tries
-        # one key for some seconds, and counts a failure. The `for` is longer than the range, so that one loss fires nothing.
-        expr: increase(quorumlock_spread_failures_total[8m]) > 0 and min_over_time(quorumlock_spread_keys_held[2m]) == 0
-        for: 15m
+        # A process on which no key works gives its keys away, so it has no failing keys. After a pause of up to five minutes
+        # it tries one key, which may take five more minutes to fail. The ranges bridge that. The `for` is longer than the
+        # ranges, so that a process that has lost its keys once fires nothing.
+        expr: increase(quorumlock_spread_failures_total[12m]) > 0 and min_over_time(quorumlock_spread_keys_held[7m]) == 0
+        for: 20m
         labels:
           severity: warning
         annotations:

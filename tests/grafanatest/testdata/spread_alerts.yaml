@@ -48,12 +48,12 @@ tests:
       - {series: 'quorumlock_spread_keys_held{job="app",instance="b",name="tenant/"}', values: '20 40x30 20x10'}
       - {series: 'quorumlock_spread_failures_total{job="app",instance="b",name="tenant/"}', values: '0x42'}
     promql_expr_test:
-      - {expr: *spreadAlerts, eval_time: 15m, exp_samples: []}
+      - {expr: *spreadAlerts, eval_time: 20m, exp_samples: []}
       - expr: *spreadAlerts
-        eval_time: 17m
+        eval_time: 22m
         exp_samples: &podA [{labels: '{alertname="QuorumlockSpreadProcessFailing",instance="a",name="tenant/"}', value: 1}]
       - {expr: *spreadAlerts, eval_time: 31m, exp_samples: *podA}
-      - {expr: *spreadAlerts, eval_time: 35m, exp_samples: []}
+      - {expr: *spreadAlerts, eval_time: 39m, exp_samples: []}
 
   - name: pods that are idle, that have lost their keys once, or on which a key fails now and then, are not failing
     interval: 1m
