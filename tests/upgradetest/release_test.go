@@ -63,8 +63,16 @@ var (
 		packageDir + "testdata/driver/secrets.go":  "testdata/driver/secrets.go",
 		packageDir + "testdata/driver/tuning.go":   "testdata/driver/tuning.go",
 	}}
-	d59d7776 = &release{name: "d59d7776", env: afb84e41.env, overlay: afb84e41.overlay}
-	current  = &release{name: "current"}
+	d59d7776 = &release{name: "d59d7776", env: []string{"GOWORK=auto"}, overlay: map[string]string{
+		packageDir + "testdata/driver/attempts.go": "testdata/driver/attempts.go",
+		packageDir + "testdata/driver/cron.go":     "testdata/driver/cron.go",
+		packageDir + "testdata/driver/discover.go": "testdata/driver/discover.go",
+		packageDir + "testdata/driver/peers.go":    "testdata/driver/peers.go",
+		packageDir + "testdata/driver/secrets.go":  "testdata/driver/secrets.go",
+		packageDir + "testdata/driver/spread.go":   "testdata/driver/spread.go",
+		packageDir + "testdata/driver/tuning.go":   "testdata/driver/tuning.go",
+	}}
+	current = &release{name: "current"}
 
 	releases = []*release{a7f6501, cee3eef, r0652077, r6691710f, r21f55865, afb84e41, d59d7776}
 	// clientReleases are those that have package remote.

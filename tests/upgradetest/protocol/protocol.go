@@ -61,6 +61,32 @@ type CronJob struct {
 	Fails       bool // the first run fails, and ends the call
 }
 
+// A Spread is a call of election.Spread, since d59d7776.
+type Spread struct {
+	Prefix  string
+	Keys    []string
+	Journal string // the file to which all members append their events
+	Process int    // names this process there
+}
+
+// An Event is a line of a spread's journal, in JSON. The order of the lines is that of the events.
+type Event struct {
+	Kind    EventKind
+	Process int
+	Key     string
+	Token   uint64
+}
+
+// An EventKind says what has happened.
+type EventKind string
+
+// The kinds of events.
+const (
+	Started EventKind = "started" // the function of a key
+	Ended   EventKind = "ended"
+	Killed  EventKind = "killed" // the process, by the test
+)
+
 // A Member is a replica as the cluster knows it.
 type Member struct {
 	ID      uint64

@@ -1,0 +1,52 @@
+package main
+
+// The API since d59d7776. Earlier releases are built without this file.
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"os"
+
+	"github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/tests/upgradetest/protocol"
+)
+
+// leaveSpread ends the call that JoinSpread has begun, and returns its result.
+var leaveSpread func() error
+
+// JoinSpread calls election.Spread in the background. Each key runs until its term ends.
+func (d *Driver) JoinSpread(s protocol.Spread, _ *protocol.None) error {
+	journal, err := os.OpenFile(s.Journal, os.O_WRONLY|os.O_APPEND, 0)
+	if err != nil {
+		return err
+	}
+	list := func(context.Context) ([]string, error) { return s.Keys, nil }
+	lead := func(ctx context.Context, key string, term *election.Term) error {
+		record := func(kind protocol.EventKind) {
+			event := protocol.Event{Kind: kind, Process: s.Process, Key: key, Token: uint64(term.Token())}
+			if err := json.NewEncoder(journal).Encode(event); err != nil {
+				panic(err)
+			}
+		}
+		record(protocol.Started)
+		defer record(protocol.Ended)
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	result := make(chan error, 1)
+	leaveSpread = func() error {
+		cancel()
+		return <-result
+	}
+	go func() { result <- election.Spread(ctx, d.node, s.Prefix, list, lead) }()
+	return nil
+}
+
+func (d *Driver) LeaveSpread(protocol.None, *protocol.None) error {
+	if err := leaveSpread(); !errors.Is(err, context.Canceled) {
+		return err
+	}
+	return nil
+}
