@@ -93,6 +93,25 @@ func (s sketch) tallies(from, to float64, ofReplica, ofClient int) *Tally {
 	return &s.Tallies[len(s.Tallies)-1]
 }
 
+// term adds a term of a key of the spread.
+func (s sketch) term(k kind, key string, from, until float64) *Claim {
+	return s.hold(k, spreadPrefix+key, fencing.Token(len(s.Claims)+1), from, until)
+}
+
+// keyGoal adds a goal that applies from 10 to 100.
+func (s sketch) keyGoal(g *Goal) {
+	g.From, g.To = at(10), at(100)
+	s.Plan.Features, s.Goals = []feature{discovery}, append(s.Goals, g)
+}
+
+// containDeadlyKey adds that goal, and returns the keys that its only tally calls deadly.
+func (s sketch) containDeadlyKey() (named []string) {
+	s.keyGoal(&Goal{What: deadlyKeyIsContained})
+	named = []string{deadlyTenant}
+	s.Tallies = []Tally{{At: at(90), Deadly: named}}
+	return named
+}
+
 func (s sketch) force(c *Claim, when float64) {
 	s.Forces = append(s.Forces, &Force{Name: c.Name, Owner: c.Owner, Token: c.Token, From: at(when), To: at(when), Confirmed: true})
 }
@@ -647,6 +666,44 @@ var badHistories = []struct {
 		last := s.tallies(2, 62, 6, 0)
 		last.Shares[1].IsReady, last.Missing = false, []string{"a"}
 		return func() { last.Missing = nil }
+	}},
+	{"keys pause briefly", "the next term is late", func(s sketch) func() {
+		s.keyGoal(&Goal{What: keysWork, Limit: at(5)})
+		_, b := s.term(kindClient, "a", 1, 20), s.term(kindReplica, "a", 25.1, 100)
+		return func() { b.Granted = at(25) }
+	}},
+	{"keys pause briefly", "a failed term is no work", func(s sketch) func() {
+		s.keyGoal(&Goal{What: keysWork, Limit: at(5)})
+		_, b := s.term(kindClient, "a", 1, 20), s.term(kindClient, "a", 21, 100)
+		b.Failed = true
+		return func() { b.Failed = false }
+	}},
+	{"pods have few keys", "one key too many", func(s sketch) func() {
+		s.keyGoal(&Goal{What: keysAreFew, Keys: 2})
+		a, _, _ := s.term(kindClient, "a", 1, 40), s.term(kindClient, "b", 20, 40), s.term(kindClient, "c", 30, 40)
+		return func() { a.Until = at(29) }
+	}},
+	{"keys do not move", "a failing key moves", func(s sketch) func() {
+		s.keyGoal(&Goal{What: keysStay})
+		_, b := s.term(kindClient, "a", 1, 20), s.term(kindReplica, "a", 25, 100)
+		return func() { b.Life = string(kindClient) }
+	}},
+	{"harmless keys keep running", "the only one pauses for over a tenth of the time", func(s sketch) func() {
+		s.containDeadlyKey()
+		_, b := s.term(kindClient, "a", 1, 20), s.term(kindReplica, "a", 30, 100)
+		return func() { b.Granted = at(28) }
+	}},
+	{"a deadly key backs off", "it starts once more", func(s sketch) func() {
+		s.containDeadlyKey()
+		for i := range maxDeadlyStarts + 1 {
+			s.term(kindClient, deadlyTenant, float64(20+2*i), float64(21+2*i))
+		}
+		return func() { s.Claims = s.Claims[:maxDeadlyStarts] }
+	}},
+	{"a deadly key is named", "another key is named", func(s sketch) func() {
+		named := s.containDeadlyKey()
+		named[0] = "a"
+		return func() { named[0] = deadlyTenant }
 	}},
 	{"progress", "a probe is refused", func(s sketch) func() {
 		a := s.hold(kindClient, "a", 1, 1, 2)

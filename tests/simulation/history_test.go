@@ -118,6 +118,7 @@ type Claim struct {
 	Freed                 moment `json:",omitempty"` // when its end was confirmed
 	Busy                  bool   `json:",omitempty"` // it only tried, and was told that the lock is held
 	TimedOut              bool   `json:",omitempty"` // the lock service answered that its wait is over
+	Failed                bool   `json:",omitempty"` // it is a term whose function did no work
 	Outcome               outcome
 	Err                   string `json:",omitempty"`
 }
@@ -274,7 +275,8 @@ type Goal struct {
 	From, To  moment
 	What      goalKind
 	Limit     time.Duration // of a pause, or of the delay of a run
-	Processes []string      `json:",omitempty"` // that keep their locks
+	Keys      int           `json:",omitempty"` // that one pod may run
+	Processes []string      `json:",omitempty"` // that keep their locks, or run few keys
 }
 
 type goalKind string
@@ -284,6 +286,11 @@ const (
 	runsAreClaimed     goalKind = "runs are claimed"
 	strictLocksAreKept goalKind = "strict locks are kept"
 	fastLocksAreKept   goalKind = "fast locks are kept"
+
+	keysWork             goalKind = "keys work"
+	keysAreFew           goalKind = "a pod has few keys"
+	keysStay             goalKind = "keys stay"
+	deadlyKeyIsContained goalKind = "the deadly key is contained"
 )
 
 // A RunCall is a ClaimTime in a Deployment that has won its run, or failed.

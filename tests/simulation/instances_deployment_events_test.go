@@ -32,7 +32,14 @@ func (w *fleet) playDeployment() {
 		w.spoilList(&listTrouble{how: listCached})
 	}
 	defer c.note(func() { c.isOver = true })
-	c.install()
+	if w.has(fixedTenants) {
+		endCeiling := c.expectCeiling()
+		c.install()
+		c.awaitBalance()
+		endCeiling()
+	} else {
+		c.install()
+	}
 	for _, e := range w.Events {
 		if !read(w.world, &c.isOver) {
 			c.happen(e)
@@ -108,6 +115,20 @@ func (c *controller) happen(e Event) {
 		c.restartAllWithJoin(d)
 	case founderCrashLoop:
 		c.crashFounderRepeatedly(d)
+	case deadlyKey:
+		c.listDeadlyKey(e, d)
+	case podBreaks, brokenPodJoins:
+		c.breakPod(e, d)
+	case keysFailEverywhere:
+		c.failKeysEverywhere(e, d)
+	case podsRecoverInTurn:
+		c.recoverInTurn(e, d)
+	case onePodRecovers:
+		c.recoverOnePod(e, d)
+	case machineDies:
+		c.loseMachine(e, d)
+	case podsRestartInTurn:
+		c.restartInTurn(d)
 	}
 	c.awaitRollout()
 }

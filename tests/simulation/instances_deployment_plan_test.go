@@ -49,7 +49,7 @@ const (
 )
 
 var deploymentFaults = []feature{crashes, crashesTogether, hangs, standbyRestarts, singletonRestarts, standbyNodeDies, singletonNodeDies, changingList, withoutShutdown,
-	voterCrashLoop, crashesInTurn, nodeDiesInUpdate, majorityRestarts, restartWithJoin, founderCrashLoop}
+	voterCrashLoop, crashesInTurn, nodeDiesInUpdate, majorityRestarts, restartWithJoin, founderCrashLoop, deadlyKey, podsRestartInTurn, machineDies}
 
 // needVolume are the features whose goals assume that a restarted process finds its replica.
 var needVolume = []feature{secondFault, standbyRestarts, singletonRestarts, majorityRestarts, restartWithJoin}

@@ -67,7 +67,7 @@ type kubelet struct {
 }
 
 func (k *kubelet) run() {
-	k.startAt = k.now() + k.dice.upTo(2*time.Second)
+	k.startAt = k.now() + k.dice.upTo(2*time.Second) + k.turnOf(k.pod.process, podsStartInTurn)
 	for pause(k.ctx, syncPeriod) && !read(k.world, &k.isOver) {
 		if k.sync() {
 			k.kill()

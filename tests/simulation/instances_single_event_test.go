@@ -80,7 +80,12 @@ func (p *Plan) runsService() bool { return p.has(kubernetes) || p.has(singleEven
 
 // expectOf records a goal for some pods, which applies until end is called.
 func (w *fleet) expectOf(pods []*pod, what goalKind, limit time.Duration) (end func()) {
-	g := &Goal{What: what, From: w.now(), To: never, Limit: limit, Processes: namesOf(pods)}
+	return w.pursue(&Goal{What: what, Limit: limit, Processes: namesOf(pods)})
+}
+
+// pursue records a goal that applies from now until end is called.
+func (w *fleet) pursue(g *Goal) (end func()) {
+	g.From, g.To = w.now(), never
 	w.note(func() { w.history.Goals = append(w.history.Goals, g) })
 	return func() { w.note(func() { g.To = min(g.To, w.now()) }) }
 }

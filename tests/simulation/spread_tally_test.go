@@ -21,6 +21,7 @@ type Tally struct {
 	Shares   []Share
 	Missing  []string `json:",omitempty"` // listed keys that run nowhere
 	Unlisted []string `json:",omitempty"` // keys that run, but are not listed
+	Deadly   []string `json:",omitempty"` // keys that the members' statistics call so
 }
 
 // A Share is the number of keys that one member runs.
@@ -36,6 +37,9 @@ func (w *world) tally() {
 	t := Tally{At: w.now()}
 	for _, m := range members {
 		t.Shares = append(t.Shares, Share{Life: m.life.Name, IsReady: m.life.node.Status().Ready})
+		if key := m.life.node.Stats().Spreads[spreadPrefix].DeadlyKey; key != "" {
+			t.Deadly = append(t.Deadly, key)
+		}
 	}
 	w.note(func() {
 		running := make(map[string]bool)

@@ -47,13 +47,17 @@ func (c *Claim) isOfSpread() bool { return strings.HasPrefix(c.Name, spreadPrefi
 // the keys run.
 func (w *world) driveSpread() (stop func()) {
 	ctx, stop := context.WithCancel(w.ctx)
-	d := newDice(w.Seed, "keys")
-	w.redrawKeys(d, possibleKeys)
-	w.background.Go(func() {
-		for pause(ctx, d.upTo(pick(d, listInterval, 3*time.Minute, 3*time.Minute))) {
-			w.redrawKeys(d, pick(d, 3, 6, possibleKeys))
-		}
-	})
+	if w.has(fixedTenants) {
+		w.startTenants()
+	} else {
+		d := newDice(w.Seed, "keys")
+		w.redrawKeys(d, possibleKeys)
+		w.background.Go(func() {
+			for pause(ctx, d.upTo(pick(d, listInterval, 3*time.Minute, 3*time.Minute))) {
+				w.redrawKeys(d, pick(d, 3, 6, possibleKeys))
+			}
+		})
+	}
 	w.background.Go(func() {
 		for pause(ctx, tallyPeriod) {
 			w.tally()
@@ -105,7 +109,12 @@ func (w *world) leaveSpread() {
 
 func (m *member) call(ctx context.Context) {
 	log := slog.NewTextHandler(logWriter{m.world, m.life.Name}, &slog.HandlerOptions{Level: logLevel(), ReplaceAttr: withoutTime})
-	err := election.Spread(ctx, m.life.node, spreadPrefix, m.listKeys, m.leadKey, election.Logger(slog.New(log)))
+	lead, options := m.leadKey, []election.Option{election.Logger(slog.New(log))}
+	if m.has(fixedTenants) {
+		lead, options = m.serveTenant, append(options, election.Health(m.checkHealth, healthInterval))
+		m.awaitTurn(ctx)
+	}
+	err := election.Spread(ctx, m.life.node, spreadPrefix, m.listKeys, lead, options...)
 	isRemoved := m.has(changeMembers) && errors.Is(err, quorumlock.ErrRemoved)
 	if ctx.Err() == nil && read(m.world, &m.life.Ended) == 0 && !isRemoved {
 		m.surprise("%s: election.Spread has returned %v", m.life.Name, err)

@@ -39,6 +39,7 @@ type world struct {
 	leading   *life  // runs the singleton of a Deployment
 	lastRun   moment // the latest run of its job for which a claim was answered
 	list      keyList
+	tenants   tenants
 	members   []*member // of the spread, also those that have ended
 
 	counting sync.Mutex // held by countReplicas, so that an outage begins once
