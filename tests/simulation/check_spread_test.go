@@ -14,6 +14,8 @@ const (
 	moveTime = 25 * time.Second
 	// newListTime is how long members may take to read a changed list, and to restore the balance.
 	newListTime = listInterval + moveTime
+	// trialTime is for how long after its start, beside the TTL, the death of its process counts against a key.
+	trialTime = time.Minute
 )
 
 // A verdict is what the checker makes of a tally.
@@ -22,11 +24,12 @@ type verdict struct {
 	calmSince moment // the members have been the same since then, and locks have worked
 	isCalm    bool   // nothing has happened since the previous tally
 	isDue     bool
-	problem   string // "" if exactly the listed keys run, evenly
+	waiting   []string // the missing keys that may still wait after deaths, although the balance is due
+	problem   string   // "" if exactly the other listed keys run, evenly
 }
 
 // keysAreBalanced: once the members have stayed the same and locks have worked for a minute, exactly the listed keys
-// run, and the members' numbers of keys differ by at most one.
+// run, and the members' numbers of keys differ by at most one. A key that waits after deaths may be missing.
 func (k *checker) keysAreBalanced() {
 	for _, v := range k.judgeTallies() {
 		if v.isDue && v.problem != "" {
@@ -43,11 +46,37 @@ func (k *checker) judgeTallies() (verdicts []verdict) {
 		if !isCalm {
 			calmSince = t.At
 		}
-		isDue := t.At >= calmSince+k.Plan.atMost(balanceTime) && t.At >= t.ListedAt+k.Plan.atMost(newListTime)
-		verdicts = append(verdicts, verdict{t, calmSince, isCalm, isDue, k.imbalance(t)})
+		due := max(calmSince+k.Plan.atMost(balanceTime), t.ListedAt+k.Plan.atMost(newListTime))
+		v := verdict{Tally: t, calmSince: calmSince, isCalm: isCalm, isDue: t.At >= due}
+		if v.isDue { // the key may have moved just before, and its wait begins anew with each holder
+			v.waiting, v.Missing = split(t.Missing, func(key string) bool { return t.At < due+k.Plan.atMost(longestWait(k.deathsOf(key, t.At))) })
+		}
+		v.problem = k.imbalance(v)
+		verdicts = append(verdicts, v)
 		previous = t
 	}
 	return verdicts
+}
+
+// deathsOf returns how many terms of a key have been lost in their trial, since the last one that outlasted it.
+func (k *checker) deathsOf(key string, until moment) (deaths int) {
+	for _, c := range k.termsOf(spreadPrefix + key) {
+		switch {
+		case c.Granted > until:
+		case c.Until-c.Granted >= k.Plan.atMost(trialTime+c.TTL):
+			deaths = 0
+		case c.Outcome == lost, c.Outcome == withLife && !k.lives[c.Life].Clean:
+			deaths++
+		}
+	}
+	return deaths
+}
+
+// longestWait returns how long a key may wait before it starts: 30 s after two deaths, four times as long after each further
+// one, and at most 10 minutes. The jitter adds up to half of that.
+func longestWait(deaths int) time.Duration {
+	waits := []time.Duration{0, 0, 30 * time.Second, 2 * time.Minute, 8 * time.Minute, 10 * time.Minute}
+	return waits[min(deaths, len(waits)-1)] * 3 / 2
 }
 
 // isCalmBetween reports whether the members stayed the same from one tally to the next, and locks worked for them.
@@ -69,15 +98,19 @@ func (k *checker) healthyShares(t Tally) []Share {
 	return healthy
 }
 
-func (k *checker) imbalance(t Tally) string {
-	shares := k.healthyShares(t)
+func (k *checker) imbalance(v verdict) string {
+	shares := k.healthyShares(v.Tally)
 	slices.SortFunc(shares, func(a, b Share) int { return cmp.Compare(a.Keys, b.Keys) })
+	lacking := 0 // a waiting key does not run, but is part of its holder's share
+	for _, s := range shares {
+		lacking += max(shares[len(shares)-1].Keys-1-s.Keys, 0)
+	}
 	switch {
-	case len(t.Missing) > 0:
-		return fmt.Sprintf("the keys %v do not run", t.Missing)
-	case len(t.Unlisted) > 0:
-		return fmt.Sprintf("the keys %v run, but are not listed", t.Unlisted)
-	case len(shares) > 0 && shares[len(shares)-1].Keys > shares[0].Keys+1:
+	case len(v.Missing) > 0:
+		return fmt.Sprintf("the keys %v do not run", v.Missing)
+	case len(v.Unlisted) > 0:
+		return fmt.Sprintf("the keys %v run, but are not listed", v.Unlisted)
+	case lacking > len(v.waiting):
 		return fmt.Sprintf("the keys are uneven: %+v", shares)
 	}
 	return ""

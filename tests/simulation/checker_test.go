@@ -98,6 +98,17 @@ func (s sketch) term(k kind, key string, from, until float64) *Claim {
 	return s.hold(k, spreadPrefix+key, fencing.Token(len(s.Claims)+1), from, until)
 }
 
+// dieWith adds terms of a key whose processes crash a second after their start.
+func (s sketch) dieWith(key string, starts ...float64) {
+	s.Plan.Features = []feature{discovery}
+	for _, start := range starts {
+		l := &Life{Name: fmt.Sprint("dead at ", start), Kind: kindInstance, Ended: at(start + 1), Exit: byCrash}
+		c := s.term(kindInstance, key, start, start+1)
+		c.Life, c.Outcome = l.Name, withLife
+		s.Lives = append(s.Lives, l)
+	}
+}
+
 // keyGoal adds a goal that applies from 10 to 100.
 func (s sketch) keyGoal(g *Goal) {
 	g.From, g.To = at(10), at(100)
@@ -634,6 +645,28 @@ var badHistories = []struct {
 		last := s.tallies(2, 62, 3, 3)
 		last.Missing = []string{"a"}
 		return func() { last.Missing = nil }
+	}},
+	{"keys are balanced", "a key waits after one death", func(s sketch) func() {
+		s.tallies(2, 62, 3, 3).Missing = []string{"a"}
+		s.dieWith("a", 1)
+		return func() { s.dieWith("a", 3) }
+	}},
+	{"keys are balanced", "a key waits too long after two deaths", func(s sketch) func() {
+		s.tallies(2, 108, 3, 3).Missing = []string{"a"}
+		s.dieWith("a", 1, 3)
+		return func() { s.dieWith("a", 5) }
+	}},
+	{"keys are balanced", "a key waits although it has outlasted its trial", func(s sketch) func() {
+		s.tallies(2, 100, 3, 3).Missing = []string{"a"}
+		s.dieWith("a", 1, 3)
+		last := s.term(kindClient, "a", 5, 75)
+		return func() { last.Until = at(74) }
+	}},
+	{"keys are balanced", "a waiting key makes up for only one key", func(s sketch) func() {
+		last := s.tallies(2, 62, 5, 2)
+		last.Missing = []string{"a"}
+		s.dieWith("a", 1, 3)
+		return func() { last.Shares[1].Keys = 3 }
 	}},
 	{"keys are balanced", "a removed key runs", func(s sketch) func() {
 		last := s.tallies(2, 100, 3, 3)

@@ -60,7 +60,7 @@ func (w *world) tally() {
 }
 
 // awaitBalance waits until the balance is due, or is reached: see fullMinute. It gives up if the members do not come
-// to rest, which other checks report.
+// to rest, which other checks report, or if a key waits for minutes after many deaths.
 func (w *world) awaitBalance() {
 	for end := w.now() + 4*balanceTime; w.now() < end && pause(w.ctx, tallyPeriod); {
 		var isDone bool
@@ -80,5 +80,5 @@ func (k *checker) canJudgeBalance() bool {
 	last := verdicts[len(verdicts)-1]
 	mayEndEarly := k.Plan.has(discovery) && !k.Plan.has(fullMinute)
 	endsEarly := mayEndEarly && last.isCalm && last.problem == ""
-	return last.isDue || endsEarly
+	return (last.isDue || endsEarly) && len(last.waiting) == 0
 }
