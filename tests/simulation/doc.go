@@ -100,13 +100,27 @@
 //
 // The balance is due (check_spread_test.go) once the members have stayed the same and locks have worked for a minute,
 // and the list is 35 s old. Exactly the listed keys must then run, and the members' numbers of keys may differ by at
-// most one. A pod that stays ill may have any number.
+// most one. A pod that stays ill may have any number. A key that has died with two processes, each time in its first
+// minute, may be missing until its wait has ended.
 //
 // A run waits for the balance after its last fault, and a Deployment after each event. TestInstances, TestSimulation and
 // TestRealReplicas wait for the whole minute. To save time, the other tests go on once the keys are balanced.
 //
-// All members get the same list, and reading it never fails. The members have no Health check. The simulation does not
-// limit how many keys move, or for how long they pause.
+// TestInstancesWithTroubledKeys (instances_keys_events_test.go) runs 60 keys in a Deployment of three to six pods. There,
+// a key fails only when an event says so. Each item has an event, and then what must hold (check_keys_test.go):
+//
+//   - A key kills each process that runs it, for ten minutes. It starts at most five times, and the statistics name it.
+//     Nine tenths of the other keys run on average, and no process that survives loses a lock.
+//   - A machine dies in the first minute of its keys. They pause no longer than a singleton would.
+//   - All keys fail on one pod, which is old or has just joined. Within two minutes they work elsewhere, and the pod then
+//     tries one key at a time. After its repair, it gets a key within five minutes, and then its share.
+//   - All keys fail everywhere. None moves, and all work within 15 s of the end.
+//   - Pods start, call election.Spread or pass their Health check 2 s apart, or they restart in turn. No pod runs more
+//     than twice an even share.
+//   - Only one pod passes its Health check again. It runs all keys within 20 s.
+//
+// All members get the same list, and reading it never fails. The other tests have no Health check, and do not limit a
+// pod's keys before the balance is due, how many keys move, or for how long they pause.
 //
 // # Bursts
 //
