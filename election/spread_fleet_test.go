@@ -30,6 +30,7 @@ type fleet struct {
 
 	mu      sync.Mutex
 	running map[string]uint64
+	held    map[uint64]int
 	tokens  map[string]fencing.Token
 	endedAt map[string]time.Time
 	cost    cost
@@ -40,6 +41,7 @@ type fleet struct {
 type cost struct {
 	terms map[string]int // new terms by key
 	pause time.Duration  // the longest time between two terms of a key
+	peak  int            // the most keys that one pod has run at once
 }
 
 func (c cost) moves() (total int) {
@@ -74,6 +76,7 @@ func withFleet(t *testing.T, config locktest.Config, test func(*testing.T, *flee
 			t:       t,
 			pods:    map[uint64]*pod{},
 			running: map[string]uint64{},
+			held:    map[uint64]int{},
 			tokens:  map[string]fencing.Token{},
 			endedAt: map[string]time.Time{},
 			cost:    cost{terms: map[string]int{}},
@@ -121,10 +124,13 @@ func (f *fleet) begin(id uint64, key string, term *election.Term) (end func()) {
 	f.running[key] = id
 	f.tokens[key] = term.Token()
 	f.cost.terms[key]++
+	f.held[id]++
+	f.cost.peak = max(f.cost.peak, f.held[id])
 	return func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		delete(f.running, key)
+		f.held[id]--
 		f.endedAt[key] = time.Now()
 	}
 }

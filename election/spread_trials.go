@@ -42,13 +42,16 @@ func (k *keyTrials) begin(ctx context.Context, claim spread.Claim, t *Term) (end
 		k.log.Warn("a key may kill its process", "key", claim.Key, "err", err)
 		k.failures.set(claim.Key, keyMayKill, err, false /* blamesMember */)
 		if sleep(t.ctx, wait) == nil {
-			publish(spread.Record{Deaths: claim.Deaths, IsRunning: true})
+			publish(spread.Record{Deaths: claim.Deaths, IsRunning: true, IsStarting: true})
 		}
 	}
 	var trial sync.WaitGroup
 	trial.Go(func() {
 		defer remove()
-		if sleep(ctx, spread.TrialPeriod) == nil {
+		if sleep(ctx, spread.StartPeriod) == nil && wait > 0 {
+			publish(spread.Record{Deaths: claim.Deaths, IsRunning: true})
+		}
+		if sleep(ctx, spread.TrialPeriod-spread.StartPeriod) == nil {
 			publish(spread.Record{})
 		}
 		if hold != nil {

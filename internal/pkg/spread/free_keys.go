@@ -64,7 +64,12 @@ func (r *round) divideFreeKeys(lastJoin time.Time, ceiling int) (own, overdue []
 	for i, s := range shares {
 		receivers[i] = s.load
 	}
-	sortByHash(free)
+	// Each death changes the order. So it separates a key that kills its process from the keys that have moved with it.
+	var seed uint64
+	for _, m := range r.members {
+		seed += hashed(m.member.String()).hash
+	}
+	sortByHash(free, seed)
 	for _, s := range shares {
 		keys := free[:s.count]
 		free = free[s.count:]

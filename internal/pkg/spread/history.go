@@ -1,6 +1,7 @@
 package spread
 
 import (
+	"maps"
 	"math/rand/v2"
 	"time"
 
@@ -42,9 +43,9 @@ func (h History) Wait() time.Duration {
 // A keyPast is a History, with what is needed to continue it.
 type keyPast struct {
 	History
-	recorder  sessions.ID // the holder that has published the last Record
-	isRunning bool        // by that Record
-	failedOn  sessions.ID // the last Failing member that has given the key up
+	recorder sessions.ID // the holder that has published record
+	record   Record
+	failedOn sessions.ID // the last Failing member that has given the key up
 }
 
 // An ending says how the hold of a key has ended.
@@ -58,11 +59,21 @@ const (
 	lostByDeath
 )
 
+type start struct {
+	key string
+	at  time.Time
+}
+
 // histories derives the History of keys from what a member has seen. A harmless key has no entry.
 type histories struct {
-	// trial is TrialPeriod plus the time that the cluster needs to notice a death.
-	trial time.Duration
+	ttl   time.Duration // of the sessions, which is about how long the cluster needs to notice a death
 	pasts map[string]keyPast
+	// starting has the key that each holder has started last after a wait, until its Record no longer says IsStarting.
+	starting map[sessions.ID]start
+}
+
+func newHistories(ttl time.Duration) histories {
+	return histories{ttl: ttl, pasts: make(map[string]keyPast), starting: make(map[sessions.ID]start)}
 }
 
 // of returns the past of a key. l is the key's lock, or nil.
@@ -72,7 +83,7 @@ func (h *histories) of(key string, l *lock, now time.Time) keyPast {
 		return past
 	}
 	age := now.Sub(l.grantedAt)
-	if age >= h.trial && !past.hasRecord(l, now) {
+	if age >= TrialPeriod+h.ttl && !past.hasRecord(l, now) {
 		past.Deaths = 0
 	}
 	if age >= forgetFailuresAfter {
@@ -85,7 +96,7 @@ func (h *histories) of(key string, l *lock, now time.Time) keyPast {
 func (h *histories) set(key string, past keyPast) {
 	if past.Deaths == 0 {
 		past.recorder = sessions.ID{}
-		past.isRunning = false
+		past.record = Record{}
 	}
 	if past == (keyPast{}) {
 		delete(h.pasts, key)
@@ -95,31 +106,46 @@ func (h *histories) set(key string, past keyPast) {
 }
 
 // applyRecord takes in what the holder of a key has published.
-func (h *histories) applyRecord(key string, holder sessions.ID, record Record) {
+func (h *histories) applyRecord(key string, holder sessions.ID, record Record, now time.Time) {
 	past := h.pasts[key]
 	if record.Deaths == 0 {
 		past.Deaths = 0
 	}
 	past.Deaths = max(past.Deaths, record.Deaths) // a holder that has just joined may have missed a death
 	past.recorder = holder
-	past.isRunning = record.IsRunning
+	past.record = record
 	h.set(key, past)
+	if record.IsStarting {
+		maps.DeleteFunc(h.starting, func(_ sessions.ID, s start) bool { return !h.isRecent(s, now) })
+		h.starting[holder] = start{key: key, at: now}
+	} else if h.starting[holder].key == key {
+		delete(h.starting, holder)
+	}
+}
+
+// isRecent reports whether a death that is noticed now may have followed a start within StartPeriod.
+func (h *histories) isRecent(s start, now time.Time) bool {
+	return now.Sub(s.at) < 2*(StartPeriod+h.ttl)
 }
 
 // applyEnding takes in the end of a hold. l must still show that hold.
 func (h *histories) applyEnding(l *lock, how ending, now time.Time) {
 	past := h.of(l.key, l, now)
+	hasRecord := past.hasRecord(l, now)
 	switch {
 	case how == released:
 	case how == releasedAsFailing:
 		past.FailsAnywhere = past.FailsAnywhere || !past.failedOn.IsZero() && past.failedOn != l.holder()
 		past.failedOn = l.holder()
-	case past.hasRecord(l, now):
+	case hasRecord && past.record.IsStarting:
+		past.Deaths++
+	case h.isRecent(h.starting[l.holder()], now): // another key is the likely cause
+	case hasRecord:
 		// This counts in an outage too. Among three processes, a key that kills one after the other causes the outage.
-		if past.isRunning {
+		if past.record.IsRunning {
 			past.Deaths++
 		}
-	case how == lostByDeath && now.Sub(l.grantedAt) < h.trial:
+	case how == lostByDeath && now.Sub(l.grantedAt) < TrialPeriod+h.ttl:
 		past.Deaths++
 	}
 	h.set(l.key, past)

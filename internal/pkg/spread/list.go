@@ -51,11 +51,12 @@ func compareKeys(a, b hashedKey) int {
 }
 
 // sortByHash gives keys the order in which members divide them. A member takes consecutive keys, and keys with similar
-// names often have a similar cost.
-func sortByHash(keys []string) {
+// names often have a similar cost. Each seed gives another order.
+func sortByHash(keys []string, seed uint64) {
 	sorted := make([]hashedKey, len(keys))
 	for i, key := range keys {
 		sorted[i] = hashed(key)
+		sorted[i].hash *= 2*seed + 1 // an odd factor keeps the hashes distinct
 	}
 	slices.SortFunc(sorted, compareKeys)
 	for i, k := range sorted {

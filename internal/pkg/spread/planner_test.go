@@ -43,8 +43,12 @@ func newWorld() *world {
 }
 
 func (w *world) apply(kind locktype.EventKind, key string, session sessions.ID, value string) {
+	w.applyEvent(locktype.Event{Kind: kind, Name: prefix + key, Session: session, Value: value})
+}
+
+func (w *world) applyEvent(e locktype.Event) {
 	w.token++
-	e := locktype.Event{Kind: kind, Name: prefix + key, Session: session, Token: w.token, Value: value}
+	e.Token = w.token
 	w.events = append(w.events, e)
 	w.view.Apply(&e, w.now)
 	for _, m := range w.members {
@@ -358,6 +362,8 @@ func TestReportFitsIntoAValue(t *testing.T) {
 // Members of later releases must be able to read this value.
 func TestReportFormat(t *testing.T) {
 	report := Report{State: Established, Keys: 3, Failing: 1, FailingKeys: []string{"a"}, Leaderless: 1, LeaderlessKeys: []string{"b"}}
+	require.JSONEq(t, `{"state":"failing","keys":0,"list_failing":true,"crowded":true,"records":2}`,
+		Report{State: Failing, ListFailing: true, IsCrowded: true, Records: 2}.Encode())
 	require.Equal(t, `{"state":"established","keys":3,"failing":1,"failing_keys":["a"],"leaderless":1,"leaderless_keys":["b"]}`, report.Encode())
 	_, ok := ParseReport("10.0.0.1:8080")
 	require.False(t, ok)

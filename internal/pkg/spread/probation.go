@@ -51,7 +51,7 @@ func (p *probation) plan(r *round) {
 }
 
 func (p *probation) watchWork(r *round) {
-	if !r.accepts() || !r.local.Work.nearlyAllFail() || len(r.workingOthers()) == 0 {
+	if !r.accepts() || !r.local.Work.nearlyAllFail() || !r.keysWorkElsewhere() {
 		p.suspectSince = time.Time{}
 		return
 	}
@@ -75,7 +75,7 @@ func (p *probation) putOffProbe(r *round) {
 
 // startProbe asks the busiest member for its oldest key, which is the most likely to work.
 func (p *probation) startProbe(r *round) {
-	donors := r.workingOthers()
+	donors := slices.DeleteFunc(accepting(r.members), func(m *load) bool { return m.keys <= m.report.Failing })
 	if !r.hasPassed(p.probeAt) || len(donors) == 0 || r.stateOf(r.local.Session) != Failing {
 		return
 	}
@@ -111,10 +111,10 @@ func (p *probation) followProbe(r *round) {
 
 func (p *probation) end(now time.Time) { *p = probation{pause: p.pause, endedAt: now} }
 
-// workingOthers returns the other members on which most keys work.
-func (r *round) workingOthers() []*load {
-	return slices.DeleteFunc(accepting(r.members), func(m *load) bool {
-		return m.member == r.local.Session || m.keys <= 2*m.report.Failing
+// keysWorkElsewhere reports whether most keys work on some other member.
+func (r *round) keysWorkElsewhere() bool {
+	return slices.ContainsFunc(accepting(r.members), func(m *load) bool {
+		return m.member != r.local.Session && m.keys > 2*m.report.Failing
 	})
 }
 

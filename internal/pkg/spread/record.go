@@ -9,6 +9,8 @@ type Record struct {
 	Deaths int `json:"deaths"`
 	// IsRunning is false while the holder waits before it starts the key. The key is not to blame for a death in that time.
 	IsRunning bool `json:"running,omitempty"`
+	// IsStarting is true for StartPeriod after such a wait. The other keys are not to blame for a death in that time.
+	IsStarting bool `json:"starting,omitempty"`
 }
 
 // Encode returns the record as the value of a lock.

@@ -52,9 +52,9 @@ func newRound(view *View, local Local, now time.Time) *round {
 	return r
 }
 
-// rank returns a number that depends only on a spread and a process, and that seems random.
-func rank(prefixHash uint64, member sessions.ID) uint64 {
-	return rand.NewPCG(prefixHash, member.Replica).Uint64()
+// rank returns a number that depends only on the seed and the member's process, and that seems random.
+func rank(seed uint64, member sessions.ID) uint64 {
+	return rand.NewPCG(seed, member.Replica).Uint64()
 }
 
 // countAsMoved moves one key between the loads of two sessions, which need not be members.
@@ -140,7 +140,7 @@ func (r *round) placeAbandonedKeys() {
 	for _, m := range inState(r.members, Stopping) {
 		keys = append(keys, r.movableKeys(m.member)...)
 	}
-	sortByHash(keys)
+	sortByHash(keys, 0 /* seed */)
 	ceiling := twiceAShare(r.allKeys(), len(accepting(r.members))) // a running key does not wait for processes that are away
 	for _, s := range divide(len(keys), ceiling, inState(r.newestFirst, Established, New), inState(r.newestFirst, Restarted)) {
 		if s.member == r.local.Session {

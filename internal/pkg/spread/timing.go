@@ -68,6 +68,8 @@ const (
 const (
 	// TrialPeriod is how long after its start a key is blamed for the death of its process.
 	TrialPeriod = time.Minute
+	// StartPeriod is how long after its wait such a key takes all the blame.
+	StartPeriod = 5 * time.Second
 	// The bounds of the average wait before such a key starts again.
 	minWaitAfterDeaths = 30 * time.Second
 	maxWaitAfterDeaths = 10 * time.Minute

@@ -71,7 +71,7 @@ func firstSession(requests []request) sessions.ID {
 
 // NewView returns a view that has seen no event. ttl is that of the members' sessions.
 func NewView(prefix string, ttl time.Duration) *View {
-	v := &View{prefix: prefix, histories: histories{trial: TrialPeriod + ttl, pasts: make(map[string]keyPast)}}
+	v := &View{prefix: prefix, histories: newHistories(ttl)}
 	v.forgetLocks()
 	return v
 }
@@ -218,7 +218,7 @@ func (v *View) applyChange(e *locktype.Event, now time.Time) {
 	case e.Kind == locktype.EventGranted, e.Kind == locktype.EventValue:
 		// A record outlasts its lock, since the events of a dead session arrive in no order.
 		if record, ok := ParseRecord(e.Value); ok && (v.list == nil || v.list.Has(key)) {
-			v.histories.applyRecord(strings.Clone(key), e.Session, record)
+			v.histories.applyRecord(strings.Clone(key), e.Session, record, now)
 		}
 	}
 }
