@@ -68,6 +68,9 @@ var impureTime = []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep"
 // that run in the bubbles of testing/synctest, where no real time passes. To wait
 // for something is none: wait for the event.
 var maySleep = map[string]string{
+	"election/spread_faults_test.go":              "it runs in bubbles of testing/synctest",
+	"election/spread_lists_test.go":               "it runs in bubbles of testing/synctest",
+	"election/spread_placement_test.go":           "it runs in bubbles of testing/synctest",
 	"election/spread_pods_test.go":                "it runs in bubbles of testing/synctest",
 	"internal/testing/simlog/trouble.go":          "it runs in bubbles of testing/synctest",
 	"internal/testing/lab/slow_disk.go":           "the delay is the fault",
