@@ -21,6 +21,11 @@ type baseline struct {
 //go:embed instances_waiters.go
 var waitersSource []byte
 
+// spreadCostSource has orders that the benchmark lacks up to release d59d7776.
+//
+//go:embed spread_cost_process.go
+var spreadCostSource []byte
+
 // findBaseline returns the baseline that the flag names. It builds a git revision in dir.
 func findBaseline(ctx context.Context, value, dir string) (*baseline, error) {
 	if info, err := os.Stat(value); err == nil && !info.IsDir() {
@@ -56,6 +61,11 @@ func buildRevision(ctx context.Context, repository, commit, tree string) (*basel
 	}
 	if err := os.WriteFile(filepath.Join(tree, "bench", "instances_waiters.go"), waitersSource, 0o600); err != nil {
 		return nil, err
+	}
+	if _, err := os.Stat(filepath.Join(tree, "bench", "spread_process.go")); err == nil { // earlier releases have no spreads
+		if err := os.WriteFile(filepath.Join(tree, "bench", "spread_cost_process.go"), spreadCostSource, 0o600); err != nil {
+			return nil, err
+		}
 	}
 	built := &baseline{program: filepath.Join(tree, "full"), lean: filepath.Join(tree, "lean")}
 	if _, err := output(ctx, tree, "go", "build", "-o", built.program, "./bench"); err != nil {

@@ -67,6 +67,7 @@ var jobs = []job{
 	{slotsJob, (*bench).slots, false, "idle cost and memory of the fast tier; the pause when a slot's owner shuts down"},
 	{instancesJob, (*bench).instances, false, "callers in five processes with Discover, with Peers, and with one Redis; hand-offs among them; the cost of an idle instance"},
 	{spreadJob, (*bench).spreadKeys, false, "election.Spread beside one Run for each key, on 3 and 30 pods: log entries, idle cost, memory and pauses; runs only if -job names it"},
+	{spreadCostJob, (*bench).spreadCost, false, "CPU time and allocations for one key's restart and for one moved key, among 3,000 and 60,000 keys; runs only if -job names it"},
 	{cronJob, (*bench).cron, false, "log entries for one run of election.Cron, on 3 and 30 pods"},
 	{thinJob, (*bench).thin, false, "one caller in Python and one in Node, beside redis-py; needs node, redis-server and python3-redis"},
 	{returnJob, (*bench).returns, false, "the pause in grants when a replica returns far behind"},

@@ -35,7 +35,7 @@ func (b *bench) build(ctx context.Context, dir string) {
 	}
 	if b.wants(busyJob) || b.wants(longHoldJob) || b.wants(processesJob) || b.wants(slotsJob) || b.wants(returnJob) ||
 		b.wants(healingJob) || b.wants(serviceJob) || b.wants(mixJob) || b.wants(coldJob) || b.wants(surgeJob) || b.wants(thinJob) ||
-		b.wants(holdJob) || b.wants(holdManyJob) || b.wants(burstJob) || b.wants(spreadJob) || b.wants(cronJob) {
+		b.wants(holdJob) || b.wants(holdManyJob) || b.wants(burstJob) || b.wants(spreadJob) || b.wants(spreadCostJob) || b.wants(cronJob) {
 		fmt.Fprintln(b.progress, "compiling one replica")
 		b.built.lean = compile(ctx, filepath.Join(dir, "replica"), "build", "-tags=lean", library+"/bench")
 	}

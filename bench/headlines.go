@@ -9,13 +9,14 @@ import (
 
 // headlineJobs are the jobs that -baseline compares, by name.
 var headlineJobs = map[string]headlineJob{
-	pairsJob:     (*bench).pairsHeadlines,
-	latencyJob:   (*bench).latencyHeadlines,
-	contendedJob: (*bench).contendedHeadlines,
-	instancesJob: (*bench).instanceHeadlines,
-	serviceJob:   (*bench).clientHeadlines,
-	mixJob:       (*bench).clientHeadlines,
-	zonesJob:     (*bench).zoneHeadlines,
+	pairsJob:      (*bench).pairsHeadlines,
+	latencyJob:    (*bench).latencyHeadlines,
+	contendedJob:  (*bench).contendedHeadlines,
+	instancesJob:  (*bench).instanceHeadlines,
+	serviceJob:    (*bench).clientHeadlines,
+	mixJob:        (*bench).clientHeadlines,
+	zonesJob:      (*bench).zoneHeadlines,
+	spreadCostJob: (*bench).spreadCostHeadlines,
 }
 
 var (

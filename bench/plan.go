@@ -57,6 +57,7 @@ type plan struct {
 	busy         busyPlan
 	healing      healingPlan
 	spread       spreadPlan
+	spreadCost   spreadCostPlan
 	cron         cronPlan
 	applies      string
 	watched      string // how many pairs are applied while some watch
@@ -86,11 +87,12 @@ func fullPlan() plan {
 		offer: 5 * time.Second, mixOffer: 2 * time.Second, recovery: 7 * time.Second, death: 12 * time.Second, hold: 10 * time.Second,
 		coldRate: 4500, surgeClients: 300, surgeRates: []float64{9000, 13_500, 18_000, 24_000, 32_000, 42_000, 56_000, 75_000}, zoneRate: 2700, zoneRounds: 5,
 		burstRate: wantOperations, burstCrowds: 60,
-		busy:    fullBusyPlan(),
-		healing: fullHealingPlan(),
-		spread:  fullSpreadPlan(),
-		cron:    cronPlan{pods: []int{3, 30}, period: 12 * time.Second, periods: 8},
-		applies: "1s", watched: "1000000x", once: "2x", listed: []int{20_000, 200_000, wantLocks},
+		busy:       fullBusyPlan(),
+		healing:    fullHealingPlan(),
+		spread:     fullSpreadPlan(),
+		spreadCost: fullSpreadCostPlan(),
+		cron:       cronPlan{pods: []int{3, 30}, period: 12 * time.Second, periods: 8},
+		applies:    "1s", watched: "1000000x", once: "2x", listed: []int{20_000, 200_000, wantLocks},
 		instanceCallers: []int{replicas, fewInstanceCallers, goalCallers}, extraInstanceRounds: 8,
 		instanceWaiters: []int{replicas, fewInstanceCallers},
 		baselineRounds:  41, baselineTurn: 240 * time.Millisecond,
@@ -110,11 +112,12 @@ func shortPlan() plan {
 		offer: 400 * time.Millisecond, mixOffer: 400 * time.Millisecond, recovery: 600 * time.Millisecond, death: 1500 * time.Millisecond, hold: time.Second,
 		coldRate: 1200, surgeClients: 20, surgeRates: []float64{1200}, zoneRate: 300, zoneRounds: 2,
 		burstRate: 1200, burstCrowds: 2,
-		busy:    shortBusyPlan(),
-		healing: shortHealingPlan(),
-		spread:  shortSpreadPlan(),
-		cron:    cronPlan{pods: []int{3, 8}, period: 3 * time.Second, periods: 2},
-		applies: "200000x", watched: "100000x", once: "1x", listed: []int{2000, 20_000},
+		busy:       shortBusyPlan(),
+		healing:    shortHealingPlan(),
+		spread:     shortSpreadPlan(),
+		spreadCost: shortSpreadCostPlan(),
+		cron:       cronPlan{pods: []int{3, 8}, period: 3 * time.Second, periods: 2},
+		applies:    "200000x", watched: "100000x", once: "1x", listed: []int{2000, 20_000},
 		instanceCallers: []int{fewInstanceCallers, goalCallers},
 		instanceWaiters: []int{fewInstanceCallers},
 		baselineRounds:  7, baselineTurn: 150 * time.Millisecond,

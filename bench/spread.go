@@ -174,8 +174,13 @@ func (c *spreadCase) noteEvent(name string, began time.Time, before map[string]f
 
 // awaitRest waits until every key runs. It gives a spread some time to become even, too. It returns the keys on each pod.
 func (c *spreadCase) awaitRest(ctx context.Context) ([]int, error) {
+	return c.awaitKeys(ctx, c.bench.plan.spread.balance)
+}
+
+// awaitKeys is awaitRest with the time that a spread gets to become even.
+func (c *spreadCase) awaitKeys(ctx context.Context, balance time.Duration) ([]int, error) {
 	const interval = 250 * time.Millisecond // seldom enough to leave the processors to the pods
-	evenBy := time.Now().Add(c.bench.plan.spread.balance)
+	evenBy := time.Now().Add(balance)
 	for {
 		leading, err := c.pods.leading(ctx)
 		if err != nil {
@@ -226,10 +231,14 @@ func (c *spreadCase) killBusiest(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	busiest := slices.MaxFunc(slices.Sorted(maps.Keys(leading)), func(a, b uint64) int { return leading[a] - leading[b] })
+	busiest := busiestOf(leading)
 	c.killedRole = raftRole(c.pods.counters[busiest])
 	c.pods.crash(busiest)
 	return nil
+}
+
+func busiestOf(leading map[uint64]int) (pod uint64) {
+	return slices.MaxFunc(slices.Sorted(maps.Keys(leading)), func(a, b uint64) int { return leading[a] - leading[b] })
 }
 
 // idleBesideNoKeys measures the idle pods and as many pods without keys in the same window, so that both see the same noise.

@@ -36,6 +36,22 @@ func spreadSmoke(t *testing.T) {
 	}
 }
 
+func spreadCostSmoke(t *testing.T) {
+	b := tiny(t, []string{quorumlockName}, spreadCostJob)
+	b.plan.spread.balance = 0
+	b.plan.spreadCost = spreadCostPlan{keys: []int{6, 30}, rounds: 1, restarts: 5 * restartEvery}
+	var err error
+	b.built.lean.path, err = os.Executable()
+	require.NoError(t, err)
+	b.run(t.Context())
+	require.Empty(t, b.missing)
+	require.Empty(t, b.rows.invalid)
+	require.Greater(t, b.rows.find(key{spreadCostJob, quorumlockName, costPods, 30, ""}).Values["moves"], 5.0, "a third of the keys move")
+	for _, value := range []string{"restart_kb", "move_kb"} {
+		require.Positive(t, figureOf(b.rows.figures(), "spread_30_"+value+"_vs_small").value, value)
+	}
+}
+
 func TestTermHistoryFindsPausesAndOverlaps(t *testing.T) {
 	at := func(second int64) time.Time { return time.Unix(second, 0) }
 	began := func(key string, second int64) termChange { return termChange{Key: key, Began: true, At: at(second)} }

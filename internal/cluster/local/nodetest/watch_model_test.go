@@ -99,7 +99,7 @@ func watchAll(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, s
 		}
 	}
 	for _, n := range nodes {
-		require.Zero(t, local.ProbeWatching(probe.Parts(n).Local.State, 0), "the ring is there only while somebody watches")
+		require.Zero(t, local.ProbeWatching(probe.Parts(n).Local.State, 0), "changes are kept only while somebody watches")
 	}
 }
 
