@@ -24,15 +24,15 @@ type verdict struct {
 	calmSince moment // the members have been the same since then, and locks have worked
 	isCalm    bool   // nothing has happened since the previous tally
 	isDue     bool
-	waiting   []string // the missing keys that may still wait after deaths, although the balance is due
-	problem   string   // "" if exactly the other listed keys run, evenly
+	problem   string // "" if exactly the listed keys run, evenly
+	isExcused bool   // the problem is due only to keys that are suspected of killing their process
 }
 
 // keysAreBalanced: once the members have stayed the same and locks have worked for a minute, exactly the listed keys
-// run, and the members' numbers of keys differ by at most one. A key that waits after deaths may be missing.
+// run, and the members' numbers of keys differ by at most one. A key with two deaths may wait, and may delay the balance.
 func (k *checker) keysAreBalanced() {
 	for _, v := range k.judgeTallies() {
-		if v.isDue && v.problem != "" {
+		if v.isDue && v.problem != "" && !v.isExcused {
 			k.report("at %v, after a calm since %v and with the list of %v: %s", v.At, v.calmSince, v.ListedAt, v.problem)
 		}
 	}
@@ -47,24 +47,37 @@ func (k *checker) judgeTallies() (verdicts []verdict) {
 			calmSince = t.At
 		}
 		due := max(calmSince+k.Plan.atMost(balanceTime), t.ListedAt+k.Plan.atMost(newListTime))
-		v := verdict{Tally: t, calmSince: calmSince, isCalm: isCalm, isDue: t.At >= due}
-		if v.isDue { // the key may have moved just before, and its wait begins anew with each holder
-			v.waiting, v.Missing = split(t.Missing, func(key string) bool { return t.At < due+k.Plan.atMost(longestWait(k.deathsOf(key, t.At))) })
-		}
-		v.problem = k.imbalance(v)
+		v := verdict{Tally: t, calmSince: calmSince, isCalm: isCalm, isDue: t.At >= due, problem: k.imbalance(t)}
+		v.isExcused = v.isDue && v.problem != "" && k.isDelayedByDeaths(t, due)
 		verdicts = append(verdicts, v)
 		previous = t
 	}
 	return verdicts
 }
 
-// deathsOf returns how many terms of a key have been lost in their trial, since the last one that outlasted it.
-func (k *checker) deathsOf(key string, until moment) (deaths int) {
-	for _, c := range k.termsOf(spreadPrefix + key) {
+// isDelayedByDeaths reports whether keys with two or more deaths explain why a tally lacks the balance that was due. Such a
+// key waits before it starts, and it stays with its holder until its trial is over.
+func (k *checker) isDelayedByDeaths(t Tally, due moment) bool {
+	hasWaitedTooLong := func(key string) bool {
+		return t.At >= due+k.Plan.atMost(longestWait(k.deathsOf(spreadPrefix+key, t.At)))
+	}
+	if len(t.Unlisted) > 0 || slices.ContainsFunc(t.Missing, hasWaitedTooLong) {
+		return false
+	}
+	since := t.At - k.Plan.atMost(moveTime)
+	wasOnTrial := func(c *Claim) bool {
+		return c.isOfSpread() && c.Granted != 0 && c.Granted <= t.At && c.Until >= since && k.deathsOf(c.Name, max(c.Granted, since)) >= 2
+	}
+	return len(t.Missing) > 0 || slices.ContainsFunc(k.Claims, wasOnTrial)
+}
+
+// deathsOf returns how many terms of a key have been lost in their trial by some moment, since the last one that outlasted it.
+func (k *checker) deathsOf(name string, by moment) (deaths int) {
+	for _, c := range k.termsOf(name) {
 		switch {
-		case c.Granted > until:
-		case c.Until-c.Granted >= k.Plan.atMost(trialTime+c.TTL):
+		case min(c.Until, by)-c.Granted >= k.Plan.atMost(trialTime+c.TTL):
 			deaths = 0
+		case c.Until > by:
 		case c.Outcome == lost, c.Outcome == withLife && !k.lives[c.Life].Clean:
 			deaths++
 		}
@@ -98,19 +111,15 @@ func (k *checker) healthyShares(t Tally) []Share {
 	return healthy
 }
 
-func (k *checker) imbalance(v verdict) string {
-	shares := k.healthyShares(v.Tally)
+func (k *checker) imbalance(t Tally) string {
+	shares := k.healthyShares(t)
 	slices.SortFunc(shares, func(a, b Share) int { return cmp.Compare(a.Keys, b.Keys) })
-	lacking := 0 // a waiting key does not run, but is part of its holder's share
-	for _, s := range shares {
-		lacking += max(shares[len(shares)-1].Keys-1-s.Keys, 0)
-	}
 	switch {
-	case len(v.Missing) > 0:
-		return fmt.Sprintf("the keys %v do not run", v.Missing)
-	case len(v.Unlisted) > 0:
-		return fmt.Sprintf("the keys %v run, but are not listed", v.Unlisted)
-	case lacking > len(v.waiting):
+	case len(t.Missing) > 0:
+		return fmt.Sprintf("the keys %v do not run", t.Missing)
+	case len(t.Unlisted) > 0:
+		return fmt.Sprintf("the keys %v run, but are not listed", t.Unlisted)
+	case len(shares) > 0 && shares[len(shares)-1].Keys > shares[0].Keys+1:
 		return fmt.Sprintf("the keys are uneven: %+v", shares)
 	}
 	return ""

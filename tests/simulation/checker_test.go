@@ -662,11 +662,18 @@ var badHistories = []struct {
 		last := s.term(kindClient, "a", 5, 75)
 		return func() { last.Until = at(74) }
 	}},
-	{"keys are balanced", "a waiting key makes up for only one key", func(s sketch) func() {
-		last := s.tallies(2, 62, 5, 2)
-		last.Missing = []string{"a"}
+	{"keys are balanced", "a key with one death delays the balance", func(s sketch) func() {
+		s.tallies(2, 62, 5, 2)
 		s.dieWith("a", 1, 3)
-		return func() { last.Shares[1].Keys = 3 }
+		s.term(kindReplica, "a", 30, 200)
+		s.Claims[0].Outcome = released
+		return func() { s.Claims[0].Outcome = withLife }
+	}},
+	{"keys are balanced", "a key delays the balance after its trial", func(s sketch) func() {
+		s.tallies(2, 126, 5, 2)
+		s.dieWith("a", 1, 3)
+		last := s.term(kindReplica, "a", 30, 200)
+		return func() { last.Granted = at(32) }
 	}},
 	{"keys are balanced", "a removed key runs", func(s sketch) func() {
 		last := s.tallies(2, 100, 3, 3)

@@ -101,7 +101,7 @@
 // The balance is due (check_spread_test.go) once the members have stayed the same and locks have worked for a minute,
 // and the list is 35 s old. Exactly the listed keys must then run, and the members' numbers of keys may differ by at
 // most one. A pod that stays ill may have any number. A key that has died with two processes, each time in its first
-// minute, may be missing until its wait has ended.
+// minute, may be missing until its wait has ended. The numbers may be uneven until it has run for a minute.
 //
 // A run waits for the balance after its last fault, and a Deployment after each event. TestInstances, TestSimulation and
 // TestRealReplicas wait for the whole minute. To save time, the other tests go on once the keys are balanced.

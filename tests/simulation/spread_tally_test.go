@@ -59,8 +59,8 @@ func (w *world) tally() {
 	})
 }
 
-// awaitBalance waits until the balance is due, or is reached: see fullMinute. It gives up if the members do not come
-// to rest, which other checks report, or if a key waits for minutes after many deaths.
+// awaitBalance waits until the balance is reached, and with fullMinute until it is due too. It gives up after some minutes,
+// and leaves it to the checks whether that is a violation.
 func (w *world) awaitBalance() {
 	for end := w.now() + 4*balanceTime; w.now() < end && pause(w.ctx, tallyPeriod); {
 		var isDone bool
@@ -79,6 +79,6 @@ func (k *checker) canJudgeBalance() bool {
 	}
 	last := verdicts[len(verdicts)-1]
 	mayEndEarly := k.Plan.has(discovery) && !k.Plan.has(fullMinute)
-	endsEarly := mayEndEarly && last.isCalm && last.problem == ""
-	return (last.isDue || endsEarly) && len(last.waiting) == 0
+	// A problem may have an excuse that ends later, and the history lacks the terms that still run.
+	return last.problem == "" && (last.isDue || mayEndEarly && last.isCalm)
 }
