@@ -7,10 +7,14 @@ import (
 	"encoding/json"
 	"errors"
 	"os"
+	"time"
 
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/tests/upgradetest/protocol"
 )
+
+// windDown is how long a function works after its term has ended. A member that took the key too early would overlap with it.
+const windDown = 100 * time.Millisecond
 
 // leaveSpread ends the call that JoinSpread has begun, and returns its result.
 var leaveSpread func() error
@@ -32,6 +36,7 @@ func (d *Driver) JoinSpread(s protocol.Spread, _ *protocol.None) error {
 		record(protocol.Started)
 		defer record(protocol.Ended)
 		<-ctx.Done()
+		time.Sleep(windDown)
 		return ctx.Err()
 	}
 	ctx, cancel := context.WithCancel(ctx)
