@@ -121,10 +121,7 @@ func TestSpreadComesToRestWithAKeyThatFailsOnEveryPod(t *testing.T) {
 				f.startAll(f.failingSpread(keys, 0, func(_ uint64, key string) bool { return key == "00000" }))
 				time.Sleep(7 * time.Minute)
 				require.LessOrEqual(t, f.takeCost().moves(), 3)
-				for range 15 {
-					time.Sleep(time.Minute)
-					require.NotContains(t, f.warnings(1)+f.warnings(2)+f.warnings(3), "has given them up")
-				}
+				f.requireNoFailingPodFor(15 * time.Minute)
 				require.Zero(t, f.takeCost().moves())
 			})
 		})
@@ -140,7 +137,7 @@ func TestSpreadResumesInPlaceSoonAfterAnOutage(t *testing.T) {
 		"many keys":    {keys: 90},
 		"few keys":     {keys: 6},
 		"one key each": {keys: 3},
-		"timeouts":     {keys: 90, delay: 5 * time.Second},
+		"timeouts":     {keys: 90, delay: 8 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFleet(t, threeReplicas, func(t *testing.T, f *fleet) {
@@ -164,6 +161,67 @@ func TestSpreadResumesInPlaceSoonAfterAnOutage(t *testing.T) {
 			})
 		})
 	}
+}
+
+func (f *fleet) requireNoFailingPodFor(d time.Duration) {
+	f.t.Helper()
+	for range d / (10 * time.Second) {
+		time.Sleep(10 * time.Second)
+		for _, id := range f.ids() {
+			require.NotContains(f.t, f.warnings(id), "has given them up")
+		}
+	}
+}
+
+func TestSpreadBlamesNoPodIfOneJoinsDuringAnOutage(t *testing.T) {
+	testenv.SkipSlow(t)
+	for name, c := range map[string]struct {
+		keys    int
+		healthy string // the keys below it keep working
+		delay   time.Duration
+	}{
+		"most keys fail":       {keys: 160, healthy: "00040"},
+		"all keys fail slowly": {keys: 24, delay: 80 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFleet(t, locktest.Config{Replicas: 4}, func(t *testing.T, f *fleet) {
+				var isDown atomic.Bool
+				main := f.failingSpread(c.keys, c.delay, func(_ uint64, key string) bool { return isDown.Load() && key >= c.healthy })
+				f.start(main, 1, 2, 3)
+				time.Sleep(25 * time.Second)
+				isDown.Store(true)
+				f.requireNoFailingPodFor(time.Minute + 2*c.delay)
+				f.start(main, 4)
+				f.requireNoFailingPodFor(4 * time.Minute)
+			})
+		})
+	}
+}
+
+func TestSpreadMovesKeysOffAFailingPodIfTermsAreShort(t *testing.T) {
+	withFleet(t, threeReplicas, func(t *testing.T, f *fleet) {
+		f.startAll(func(ctx context.Context, id uint64) error {
+			return election.Spread(ctx, f.Node(id), tenants, listOf(numbered(0, 6)...), func(ctx context.Context, _ string, _ *election.Term) error {
+				if id == 2 {
+					return errDown
+				}
+				wait(ctx, 3*time.Second)
+				return nil
+			})
+		})
+		time.Sleep(time.Minute)
+		require.Contains(t, f.warnings(2), "has given them up")
+	})
+}
+
+func TestRecordsOfOneDeathMakeRoomForKeysUnderAQuota(t *testing.T) {
+	config := locktest.Config{Replicas: 3, Options: func(o *quorumlock.Options) { o.Quotas = []quorumlock.Quota{{Prefix: tenants, Holds: 1000}} }}
+	withFleet(t, config, func(t *testing.T, f *fleet) {
+		f.startAll(f.spreadOf(1950))
+		f.kill(1)
+		time.Sleep(time.Second)
+		f.requireTotalWithin(35*time.Second, 1950)
+	})
 }
 
 // killAndRestart kills each pod that runs the key, and restarts it as Kubernetes does: after a second for the first time, and

@@ -139,6 +139,9 @@ func (r *keyRunner) reportRefusal(err error) {
 		errors.Is(err, quorumlock.ErrNoQuorum): // the node reports an outage once, and not for each key
 		r.pause(spread.PauseAfterRace)
 	default:
+		if errors.Is(err, quorumlock.ErrQuota) {
+			r.set.trials.makeRoom()
+		}
 		r.set.log.Warn("cannot take a key", "key", r.Key, "err", err)
 		r.setFailure("its lock is refused", err)
 		r.pause(spread.PauseAfterRefusal)

@@ -35,7 +35,7 @@ func newKeySet(call *spreadCall, lead func(context.Context, string, *Term) error
 		spreadCall: call,
 		lead:       lead,
 		failures:   failures,
-		trials:     &keyTrials{spreadCall: call, failures: failures},
+		trials:     newKeyTrials(call, failures),
 		outage:     newOutage(call.maxBackoff),
 		runners:    make(map[string]*keyRunner),
 		holding:    make(map[*quorumlock.Session]int),

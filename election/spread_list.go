@@ -26,7 +26,8 @@ type keyLister struct {
 	listing  atomic.Pointer[listing]
 	isWanted chan struct{} // holds a signal if the next call should not wait for the interval
 
-	accepted []string // as the function returned it
+	lastSuccess time.Duration // how long that call took
+	accepted    []string      // as the function returned it
 	// timeout bounds a call, since a call on a dead connection may never end. It is twice the length of the last call that
 	// succeeded or timed out, so that a slow function still succeeds.
 	timeout        time.Duration
@@ -100,18 +101,20 @@ func (k *keyLister) call(ctx context.Context) ([]string, error) {
 			return err
 		})
 	}()
-	slow := time.After(spread.WarnOfListAfter)
+	patience := max(spread.WarnOfListAfter, 2*k.lastSuccess)
+	slow := time.After(patience)
 	for {
 		select {
 		case <-returned:
 			if err == nil {
-				k.timeout = max(2*time.Since(start), spread.MinListTimeout)
+				k.lastSuccess = time.Since(start)
+				k.timeout = max(2*k.lastSuccess, spread.MinListTimeout)
 			} else if callCtx.Err() != nil {
 				k.timeout = max(k.timeout, min(2*k.timeout, spread.MaxListTimeout))
 			}
 			return keys, err
 		case <-slow:
-			k.report(fmt.Errorf("no answer within %v", spread.WarnOfListAfter))
+			k.report(fmt.Errorf("no answer within %v", patience.Round(time.Second)))
 		case <-ctx.Done():
 			select {
 			case <-returned:

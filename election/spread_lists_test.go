@@ -27,6 +27,15 @@ func hangingList(ctx context.Context) ([]string, error) {
 	return nil, ctx.Err()
 }
 
+func slowList(d time.Duration, current lister) lister {
+	return func(ctx context.Context) ([]string, error) {
+		if !wait(ctx, d) {
+			return nil, ctx.Err()
+		}
+		return current(ctx)
+	}
+}
+
 func (f *fleet) spreadWith(list lister, opts ...election.Option) program {
 	return func(ctx context.Context, id uint64) error {
 		return election.Spread(ctx, f.Node(id), tenants, list, f.lead(id), opts...)
@@ -35,14 +44,9 @@ func (f *fleet) spreadWith(list lister, opts ...election.Option) program {
 
 func TestSpreadKeepsARemovedKeyStopped(t *testing.T) {
 	for name, late := range map[string]func(current lister) lister{
-		"a list fails": func(lister) lister { return failingList },
-		"a list hangs": func(lister) lister { return hangingList },
-		"a list is slow": func(current lister) lister {
-			return func(ctx context.Context) ([]string, error) {
-				wait(ctx, 8*time.Second)
-				return current(ctx)
-			}
-		},
+		"a list fails":   func(lister) lister { return failingList },
+		"a list hangs":   func(lister) lister { return hangingList },
+		"a list is slow": func(current lister) lister { return slowList(8*time.Second, current) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFleet(t, threeReplicas, func(t *testing.T, f *fleet) {
@@ -156,6 +160,30 @@ func TestUpdateWaitsOnlyForAPodThatAloneCannotList(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestUpdateWaitsAlsoIfTheGoodListIsSlow(t *testing.T) {
+	withFleet(t, threeReplicas, func(t *testing.T, f *fleet) {
+		f.start(f.spreadWith(slowList(12*time.Second, listOf("a", "b"))), 1, 2)
+		time.Sleep(time.Minute)
+		f.start(f.spreadWith(failingList), 3)
+		require.False(t, f.becomesReady(3))
+	})
+}
+
+func TestSpreadBalancesAlthoughEverySecondListFails(t *testing.T) {
+	withFleet(t, threeReplicas, func(t *testing.T, f *fleet) {
+		f.start(f.spreadOf(12), 1, 2)
+		time.Sleep(20 * time.Second)
+		calls := 0
+		f.start(f.spreadWith(func(ctx context.Context) ([]string, error) {
+			if calls++; calls%2 == 0 {
+				return failingList(ctx)
+			}
+			return numbered(0, 12), nil
+		}), 3)
+		f.requireAfter(45*time.Second, 4, 4, 4)
+	})
 }
 
 func TestFirstPodsAreReadyWithoutAList(t *testing.T) {

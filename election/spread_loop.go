@@ -239,7 +239,7 @@ func (l *spreadLoop) seniority(now time.Time) (state spread.State, until time.Ti
 	}
 	state = spread.New
 	until = l.acceptingSince.Add(spread.NewFor)
-	if impl(l.node).FollowsCrash() {
+	if impl(l.node).CrashesInARow() > 0 {
 		state = spread.Restarted
 		until = l.acceptingSince.Add(spread.RestartedFor)
 	}

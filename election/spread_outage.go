@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// These divide the longest backoff, so that they follow the option Retry. By default they give 5, 10 and 3 s.
+// These divide the longest backoff, so that they follow the option Retry. By default they give 5, 10 and 2 s.
 const (
 	earlyRetriesPerBackoff = 6
 	recoveriesPerBackoff   = 3
-	jitterDivisor          = 10
+	jitterDivisor          = 15
 )
 
 // An outage lets a member's keys resume soon after most of them have failed, as they do while a database is down. Shorter

@@ -10,7 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/spread"
 )
 
-var errKeysFailHere = errors.New("it tries one key every few minutes, and gets a share again once that works. The log has the errors")
+var errKeysFailHere = errors.New(`see "function failed" in its log, and repair or replace it. It tries one key every few minutes, and gets a share again once that works`)
 
 // A spreadReporter tells the other members and the operator how a member is doing.
 type spreadReporter struct {
@@ -50,6 +50,7 @@ func (r *spreadReporter) report(local spread.Local, plan *spread.Plan, now time.
 		Leaderless:     plan.Leaderless.Count,
 		LeaderlessKeys: plan.Leaderless.First,
 		ListFailing:    local.ListFailing,
+		IsInCrashLoop:  local.State == spread.Restarted && impl(r.node).CrashesInARow() > 1,
 		IsCrowded:      r.isCrowded(plan.Receivers),
 		Records:        records,
 	}.Encode()
@@ -99,7 +100,7 @@ func (r *spreadReporter) warn(state spread.State, heldOutside spread.Sample) {
 	}
 	r.failingWarning.set(r.spreadCall, "keys fail in this process but work in others, so it has given them up", failingErr)
 	if heldOutside.Count > 0 {
-		outsideErr = fmt.Errorf("%d in all, and the first is %s", heldOutside.Count, check.Quote(r.prefix+heldOutside.First[0]))
+		outsideErr = fmt.Errorf("%d in all, and the first is %s. `quorumlock lock` shows its holder", heldOutside.Count, check.Quote(r.prefix+heldOutside.First[0]))
 	}
 	r.outsideWarning.set(r.spreadCall, "keys cannot run, because something outside the spread holds their locks", outsideErr)
 }
@@ -108,7 +109,7 @@ func (r *spreadReporter) warn(state spread.State, heldOutside spread.Sample) {
 func (r *spreadReporter) holdRollout(mustWait bool) {
 	switch {
 	case mustWait && r.resumeRollout == nil:
-		reason := fmt.Sprintf("spread %s has no list of keys yet, and this process must not replace one that has", check.Quote(r.prefix))
+		reason := fmt.Sprintf("spread %s has never got its list of keys in this process, although other processes may get it. The log has any error", check.Quote(r.prefix))
 		r.resumeRollout = impl(r.node).HoldRollout(reason)
 	case !mustWait && r.resumeRollout != nil:
 		r.resumeRollout()

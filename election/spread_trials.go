@@ -19,17 +19,32 @@ type keyTrials struct {
 	*spreadCall
 	failures *keyFailures
 
+	// hasRoom ends when a quota has refused a key.
+	hasRoom  context.Context
+	makeRoom context.CancelFunc
+
 	mu      sync.Mutex
 	records int                // the locks that are held for a spread.Record
 	deadly  spread.KeyMap[int] // the deaths of the keys that have enough to be named
+}
+
+func newKeyTrials(call *spreadCall, failures *keyFailures) *keyTrials {
+	k := &keyTrials{spreadCall: call, failures: failures}
+	k.hasRoom, k.makeRoom = context.WithCancel(context.Background())
+	return k
 }
 
 // begin publishes the deaths of a key, and waits as long as they demand, or until the key's first term t has ended. The
 // trial then continues in the background. end must be called once ctx has ended.
 func (k *keyTrials) begin(ctx context.Context, claim spread.Claim, t *Term) (end func()) {
 	wait := claim.Wait()
+	// A single death may have hit thousands of keys. Their records must not take the room of keys under a quota.
+	var outOfRoom <-chan struct{}
+	if wait == 0 {
+		outOfRoom = k.hasRoom.Done()
+	}
 	record := spread.Record{Deaths: claim.Deaths, IsRunning: wait == 0}
-	// The key must run even if this lock is refused, as by a quota. The other members then count its deaths by themselves.
+	// The key must run even if this lock is refused. The other members then count its deaths by themselves.
 	hold, _ := t.hold.Session().TryAcquire(ctx, t.Name()+spread.LockSuffix, quorumlock.Shared(), quorumlock.Value(record.Encode()))
 	publish := func(record spread.Record) {
 		if hold != nil {
@@ -37,28 +52,38 @@ func (k *keyTrials) begin(ctx context.Context, claim spread.Claim, t *Term) (end
 		}
 	}
 	remove := k.add(claim, hold != nil)
-	if wait > 0 {
-		err := fmt.Errorf("%d processes have died soon after they started it, so it waits for %v", claim.Deaths, wait.Round(time.Second))
-		k.log.Warn("a key may kill its process", "key", claim.Key, "err", err)
-		k.failures.set(claim.Key, keyMayKill, err, false /* blamesMember */)
-		if sleep(t.ctx, wait) == nil {
-			publish(spread.Record{Deaths: claim.Deaths, IsRunning: true, IsStarting: true})
-		}
+	if wait > 0 && k.await(t, claim, wait) {
+		publish(spread.Record{Deaths: claim.Deaths, IsRunning: true, IsStarting: true})
 	}
 	var trial sync.WaitGroup
 	trial.Go(func() {
 		defer remove()
-		if sleep(ctx, spread.StartPeriod) == nil && wait > 0 {
+		over := time.After(spread.TrialPeriod)
+		if wait > 0 && sleep(ctx, spread.StartPeriod) == nil {
 			publish(spread.Record{Deaths: claim.Deaths, IsRunning: true})
 		}
-		if sleep(ctx, spread.TrialPeriod-spread.StartPeriod) == nil {
+		select {
+		case <-over:
 			publish(spread.Record{})
+		case <-outOfRoom:
+			publish(spread.Record{})
+		case <-ctx.Done():
 		}
 		if hold != nil {
 			_ = hold.Release(ctx) // after an error, the lock is lost or its release continues in the background
 		}
 	})
 	return trial.Wait
+}
+
+// await shows a key as failing while it waits. It reports whether the term has lasted that long.
+func (k *keyTrials) await(t *Term, claim spread.Claim, wait time.Duration) bool {
+	err := fmt.Errorf("%d processes have died soon after they started it, so it waits until %s. The log of a dead process may have the cause",
+		claim.Deaths, time.Now().Add(wait).UTC().Format("15:04:05 MST"))
+	k.log.Warn("a key may kill its process", "key", claim.Key, "err", err)
+	k.failures.set(claim.Key, keyMayKill, err, false /* blamesMember */)
+	defer k.failures.clear(claim.Key)
+	return sleep(t.ctx, wait) == nil
 }
 
 func (k *keyTrials) add(claim spread.Claim, hasRecord bool) (remove func()) {

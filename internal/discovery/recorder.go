@@ -101,11 +101,11 @@ func (in *Instance) recordLoop() {
 	}
 }
 
-// FollowsCrash reports whether the former process on this directory has crashed, and this process has not run for long.
-func (in *Instance) FollowsCrash() bool {
+// CrashesInARow counts the former processes on this directory that have crashed. It is 0 once this process has run for long.
+func (in *Instance) CrashesInARow() int {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.state.CrashesInARow(in.now()) > 0
+	return in.state.CrashesInARow(in.now())
 }
 
 func (in *Instance) writeRecord() error {

@@ -19,8 +19,8 @@ type ceiling struct {
 func (c *ceiling) find(r *round) int {
 	keys := r.allKeys()
 	processes := r.countProcesses()
-	receivers := slices.DeleteFunc(accepting(r.members), func(m *load) bool { return m.report.Keys*processes < keys })
-	away := max(processes-len(receivers), 0)
+	present := slices.DeleteFunc(allReceivers(r.members), func(m *load) bool { return m.report.Keys*processes < keys })
+	away := max(processes-len(present), 0)
 	c.awaySince = c.awaySince[:min(len(c.awaySince), away)]
 	for len(c.awaySince) < away {
 		c.awaySince = append(c.awaySince, r.now)
@@ -41,19 +41,25 @@ func twiceAShare(keys, members int) int {
 
 // allKeys returns the number of keys in the spread. It exceeds this member's list if the lists differ.
 func (r *round) allKeys() int {
-	return max(r.local.List.Len(), totalKeys(r.members)+len(r.view.freeSince))
+	keys := totalKeys(r.members) + len(r.view.freeSince)
+	for key := range r.local.Claims {
+		if _, isFree := r.view.freeSince[key]; isFree { // the load of this member has it too
+			keys--
+		}
+	}
+	return max(r.local.List.Len(), keys)
 }
 
 // countProcesses returns the number of processes that run keys, or may soon do so.
 func (r *round) countProcesses() int {
 	stopping := len(inState(r.members, Stopping))
-	members := len(r.members) - stopping
+	skipped := len(accepting(r.members)) - len(allReceivers(r.members))
 	if r.local.Processes == 0 {
-		return members
+		return len(r.members) - stopping - skipped
 	}
-	// A process in a crash loop leaves several young members behind, until their sessions expire.
+	// A process that keeps starting empty leaves several young members behind, until their sessions expire.
 	young := len(inState(r.members, New, Restarted))
-	return max(r.local.Processes-stopping, members-young)
+	return max(r.local.Processes-stopping-skipped, len(r.members)-stopping-young)
 }
 
 // hasWaitedForOthers reports whether ceilingPatience has passed since a time, and since this member began to accept keys.

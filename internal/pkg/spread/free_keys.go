@@ -52,7 +52,7 @@ func (r *round) divideFreeKeys(lastJoin time.Time, ceiling int) (own, overdue []
 	}
 	// The members that are the least likely to crash come first. One that has just died stays New until its session expires.
 	established := inState(r.members, Established)
-	shares := divide(len(free), ceiling, established, inState(r.members, New), inState(r.members, Restarted))
+	shares := divide(len(free), ceiling, established, inState(r.members, New), lastResort(r.members))
 	start := r.local.AcceptingSince
 	if isColdStart := len(established) == 0; isColdStart {
 		start = slices.MinFunc([]time.Time{lastJoin.Add(joinPatience), start.Add(maxJoinWait)}, time.Time.Compare)

@@ -27,14 +27,15 @@ type History struct {
 	FailsAnywhere bool
 }
 
-// Wait returns how long the key's next holder waits before it starts the key. The wait is random, so that keys which have
-// moved together start apart, and the next death hits fewer of them.
-func (h History) Wait() time.Duration {
-	if h.Deaths < suspectDeaths {
+// Wait returns how long the member waits before it starts the key. The wait is random, so that keys which have moved
+// together start apart, and the next death hits fewer of them.
+func (c Claim) Wait() time.Duration {
+	if c.Deaths < suspectDeaths {
 		return 0
 	}
 	wait := minWaitAfterDeaths
-	for deaths := suspectDeaths; deaths < h.Deaths && wait < maxWaitAfterDeaths; deaths++ {
+	mayBeRepaired := !c.From.IsZero() // only a member that stops hands over such a key, as it does in an update
+	for deaths := suspectDeaths; !mayBeRepaired && deaths < c.Deaths && wait < maxWaitAfterDeaths; deaths++ {
 		wait = min(waitGrowth*wait, maxWaitAfterDeaths)
 	}
 	return wait/2 + rand.N(wait)

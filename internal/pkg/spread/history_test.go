@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/locktype"
+	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // observed returns a world with the keys "a" and "b", and the member whose view a test checks.
@@ -133,8 +134,10 @@ func TestViewInfersWhatHappenedWhileItMissedEvents(t *testing.T) {
 
 func TestWaitGrowsWithTheDeaths(t *testing.T) {
 	for deaths, average := range map[int]time.Duration{0: 0, 1: 0, 2: 30 * time.Second, 3: 2 * time.Minute, 4: 8 * time.Minute, 1 << 30: 10 * time.Minute} {
-		require.InDelta(t, average, History{Deaths: deaths}.Wait(), float64(average/2))
+		require.InDelta(t, average, Claim{History: History{Deaths: deaths}}.Wait(), float64(average/2))
 	}
+	handedOver := Claim{From: sessions.ID{Replica: 1}, History: History{Deaths: 9}}
+	require.LessOrEqual(t, handedOver.Wait(), 45*time.Second, "a repaired version must not wait for minutes")
 }
 
 // Members of later releases must be able to read this value.

@@ -138,13 +138,13 @@ func (p *Planner) noteMembers(r *round) {
 // rebalance takes running keys from the members that have too many.
 func (p *Planner) rebalance(r *round) {
 	moves := transfers(withRoomForAShare(inState(r.members, Established)))
-	// A member with an old list might queue for a key that the holder is about to remove.
-	if len(moves) == 0 || r.local.State != Established || r.local.ListFailing {
+	if len(moves) == 0 || r.local.State != Established {
 		p.imbalanceSince = time.Time{}
 		return
 	}
 	p.imbalanceSince = cmp.Or(p.imbalanceSince, r.now)
-	if !r.hasPassed(p.imbalanceSince.Add(imbalancePatience)) {
+	// A member with an old list might queue for a key that the holder is about to remove.
+	if !r.hasPassed(p.imbalanceSince.Add(imbalancePatience)) || r.local.ListFailing {
 		return
 	}
 	if !r.hasPassed(p.lastDeparture.Add(departurePatience)) && !r.hasPassed(p.imbalanceSince.Add(maxImbalance)) {
@@ -153,6 +153,10 @@ func (p *Planner) rebalance(r *round) {
 	moves = slices.DeleteFunc(moves, func(t transfer) bool { return t.to != r.local.Session })
 	for _, t := range moves {
 		keys := r.oldestKeys(t.from)
+		if r.byID[t.from].report.Failing > 0 {
+			// Each retry makes a failing key the youngest. The donor would be left with only such keys, and seem broken.
+			sortByHash(keys, rank(0, t.from))
+		}
 		// There are fewer keys than the transfers need only if the lists differ.
 		end := min(t.skip+t.count, len(keys))
 		for _, key := range keys[max(end-t.count, 0):end] {

@@ -232,6 +232,34 @@ func TestFreeKeysGoToTheMembersLeastLikelyToCrashUpToTheCeiling(t *testing.T) {
 	}
 }
 
+func TestMembersInACrashLoopGetFreeKeysOnlyIfNoOtherAccepts(t *testing.T) {
+	for first, want := range map[State][]int{Established: {12, 0, 0, 0}, Unhealthy: {0, 4, 4, 4}} {
+		w, list := newWorld(), listOf(t, numbered(12))
+		w.join(first, list)
+		for range 3 {
+			w.apply(locktype.EventValue, LockSuffix, w.join(Restarted, list).Session, Report{State: Restarted, Keys: 12, IsInCrashLoop: true}.Encode())
+		}
+		w.planAfter(joinPatience)
+		for claim, m := range w.allClaims(t) {
+			w.carryOut(m, claim)
+		}
+		require.Equal(t, want, w.loads())
+	}
+}
+
+func TestClaimsUnderWayDoNotRaiseTheCeiling(t *testing.T) {
+	w := newWorld()
+	m := w.join(Established, listOf(t, numbered(60)))
+	m.Processes = 6
+	m.Claims = map[string]sessions.ID{}
+	for range 2 {
+		for _, c := range w.plan(m).Take {
+			m.Claims[c.Key] = c.From
+		}
+		require.Len(t, m.Claims, 20)
+	}
+}
+
 func TestTheShareOfADeadMemberIsDividedAmongTheOthers(t *testing.T) {
 	w, list := newWorld(), listOf(t, numbered(400))
 	for range 5 {
@@ -362,8 +390,8 @@ func TestReportFitsIntoAValue(t *testing.T) {
 // Members of later releases must be able to read this value.
 func TestReportFormat(t *testing.T) {
 	report := Report{State: Established, Keys: 3, Failing: 1, FailingKeys: []string{"a"}, Leaderless: 1, LeaderlessKeys: []string{"b"}}
-	require.JSONEq(t, `{"state":"failing","keys":0,"list_failing":true,"crowded":true,"records":2}`,
-		Report{State: Failing, ListFailing: true, IsCrowded: true, Records: 2}.Encode())
+	require.JSONEq(t, `{"state":"failing","keys":0,"list_failing":true,"crash_loop":true,"crowded":true,"records":2}`,
+		Report{State: Failing, ListFailing: true, IsInCrashLoop: true, IsCrowded: true, Records: 2}.Encode())
 	require.Equal(t, `{"state":"established","keys":3,"failing":1,"failing_keys":["a"],"leaderless":1,"leaderless_keys":["b"]}`, report.Encode())
 	_, ok := ParseReport("10.0.0.1:8080")
 	require.False(t, ok)

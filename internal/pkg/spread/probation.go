@@ -114,8 +114,23 @@ func (p *probation) end(now time.Time) { *p = probation{pause: p.pause, endedAt:
 // keysWorkElsewhere reports whether most keys work on some other member.
 func (r *round) keysWorkElsewhere() bool {
 	return slices.ContainsFunc(accepting(r.members), func(m *load) bool {
-		return m.member != r.local.Session && m.keys > 2*m.report.Failing
+		return m.member != r.local.Session && m.keys > 2*m.report.Failing && m.keys < 2*r.countProvenKeys(m)
 	})
+}
+
+// countProvenKeys counts the keys that have lasted longer on a member than they need to fail here. The others may only
+// not have failed yet.
+func (r *round) countProvenKeys(m *load) (count int) {
+	for _, l := range r.view.heldBy[m.member] {
+		since := l.grantedAt
+		if m.report.Failing == 0 { // so a short term is that of a function that returns nil
+			since = l.heldSince
+		}
+		if r.now.Sub(since) >= r.local.Work.RecoveryTime {
+			count++
+		}
+	}
+	return count
 }
 
 // giveUpAllBut ends all terms and claims of this member, except that of one key.

@@ -49,6 +49,8 @@ type Report struct {
 	LeaderlessKeys []string `json:"leaderless_keys,omitempty"`
 	// ListFailing says that the member's last call for its list has failed, or hangs.
 	ListFailing bool `json:"list_failing,omitempty"`
+	// IsInCrashLoop says that a Restarted member follows several crashes in a row.
+	IsInCrashLoop bool `json:"crash_loop,omitempty"`
 	// IsCrowded says that the member's process runs far more than its share of the keys of all its spreads together.
 	IsCrowded bool `json:"crowded,omitempty"`
 	// Records counts the locks that the member's session holds for a [Record], and so not for a key.

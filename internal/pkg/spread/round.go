@@ -141,8 +141,8 @@ func (r *round) placeAbandonedKeys() {
 		keys = append(keys, r.movableKeys(m.member)...)
 	}
 	sortByHash(keys, 0 /* seed */)
-	ceiling := twiceAShare(r.allKeys(), len(accepting(r.members))) // a running key does not wait for processes that are away
-	for _, s := range divide(len(keys), ceiling, inState(r.newestFirst, Established, New), inState(r.newestFirst, Restarted)) {
+	ceiling := twiceAShare(r.allKeys(), len(allReceivers(r.members))) // a running key does not wait for processes that are away
+	for _, s := range divide(len(keys), ceiling, inState(r.newestFirst, Established, New), lastResort(r.newestFirst)) {
 		if s.member == r.local.Session {
 			for _, key := range keys[:s.count] {
 				r.claim(key, r.view.locks[key].holder())

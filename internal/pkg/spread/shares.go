@@ -26,6 +26,24 @@ func inState(members []*load, states ...State) []*load {
 // accepting returns the members that accept keys.
 func accepting(members []*load) []*load { return inState(members, Established, New, Restarted) }
 
+// lastResort returns the Restarted members that get what the others have no room for. Members in a crash loop would only
+// lose those keys again, so they count only if no other member accepts keys.
+func lastResort(members []*load) []*load {
+	if len(inCrashLoop(members)) == len(accepting(members)) {
+		return inState(members, Restarted)
+	}
+	return slices.DeleteFunc(inState(members, Restarted), func(m *load) bool { return m.report.IsInCrashLoop })
+}
+
+func inCrashLoop(members []*load) []*load {
+	return slices.DeleteFunc(inState(members, Restarted), func(m *load) bool { return !m.report.IsInCrashLoop })
+}
+
+// allReceivers returns the members that keys go to.
+func allReceivers(members []*load) []*load {
+	return append(inState(members, Established, New), lastResort(members)...)
+}
+
 // withRoomForAShare leaves out the members whose list is shorter than an even share. The keys that were meant for them would
 // never move, and the other members would stay uneven.
 func withRoomForAShare(members []*load) []*load {

@@ -51,7 +51,7 @@ const (
 	// A function that returns nil sooner than ShortestTerm has probably left its work to a goroutine, which no lock protects.
 	ShortestTerm = 100 * time.Millisecond
 	// In an outage, a key that outlasts its last failed attempt by RecoveryMargin suggests that the outage is over.
-	RecoveryMargin = 2 * time.Second
+	RecoveryMargin = time.Second
 	// failingPatience is how long a member's keys must fail, while keys work elsewhere, before it gives them up. At the start
 	// and the end of an outage, one member can be a whole backoff ahead of another.
 	failingPatience = 45 * time.Second
@@ -82,7 +82,7 @@ const (
 	// overlap, so that bounds the wait for a list after an outage.
 	MinListTimeout = 10 * time.Second
 	MaxListTimeout = 90 * time.Second
-	// WarnOfListAfter is how long a call may run before the list counts as failing.
+	// WarnOfListAfter is how long a call may run before the list counts as failing, unless it has always been slow.
 	WarnOfListAfter = 10 * time.Second
 	// MaxListRetryDelay bounds the wait after a failed call. A long interval must not leave a new process without keys.
 	MaxListRetryDelay = 10 * time.Second

@@ -21,8 +21,9 @@ type vacancies struct {
 }
 
 type release struct {
-	by sessions.ID
-	at time.Time
+	by        sessions.ID
+	at        time.Time
+	heldSince time.Time // of the lock
 }
 
 func (v *vacancies) free(key string, now time.Time) {
@@ -33,11 +34,11 @@ func (v *vacancies) free(key string, now time.Time) {
 	}
 }
 
-func (v *vacancies) release(key string, by sessions.ID, now time.Time) {
+func (v *vacancies) release(key string, r release) {
 	v.freeSince.Delete(key)
 	// A list that is under way may have a key that the last one lacks. The bound is for a member that never gets a list.
 	if len(v.released) < MaxKeys || v.list.Has(key) {
-		v.released.Set(key, release{by: by, at: now})
+		v.released.Set(key, r)
 	}
 }
 

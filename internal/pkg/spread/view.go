@@ -54,6 +54,7 @@ type lock struct {
 	waiters   []request
 	token     fencing.Token
 	grantedAt time.Time // when the view learned of the grant; for a snapshot, by the clock of another process
+	heldSince time.Time // like grantedAt, but for the first of the holder's consecutive terms
 }
 
 // holder returns the session that holds the lock, or the zero ID.
@@ -97,7 +98,7 @@ func (v *View) closeGap(now time.Time) {
 		if v.locks[l.key] == nil {
 			isLost := v.stateOf(l.holder()) == ""
 			v.endHold(l, isLost, now)
-			v.vacate(l.key, l.holder(), isLost, now)
+			v.vacate(l, l.holder(), isLost, now)
 		}
 	}
 	v.beforeGap = nil
@@ -201,6 +202,7 @@ func (v *View) applySnapshot(info *locktype.LockInfo, now time.Time) {
 		v.applyChange(&locktype.Event{Kind: locktype.EventGranted, Name: info.Name, Session: h.Session, Hold: h.Hold, Token: h.Token, Value: h.Value}, now)
 		if l := v.locks[strings.TrimPrefix(info.Name, v.prefix)]; l != nil && !h.AcquiredAt.IsZero() && h.AcquiredAt.Before(now) {
 			l.grantedAt = h.AcquiredAt
+			l.heldSince = h.AcquiredAt
 		}
 	}
 	for _, w := range info.Waiters {
@@ -258,6 +260,10 @@ func (v *View) applyToKey(key string, e *locktype.Event, now time.Time) {
 		l.holders = append(l.holders, r)
 		l.token = e.Token
 		l.grantedAt = now
+		l.heldSince = now
+		if last := v.released[key]; last.by == e.Session {
+			l.heldSince = last.heldSince
+		}
 	case locktype.EventQueued:
 		l.waiters = append(l.waiters, r)
 	case locktype.EventLeft, locktype.EventReleased, locktype.EventLost:
@@ -270,7 +276,7 @@ func (v *View) applyToKey(key string, e *locktype.Event, now time.Time) {
 	if len(l.holders) > 0 || len(l.waiters) > 0 {
 		v.add(l, now)
 	} else {
-		v.vacate(l.key, e.Session, e.Kind != locktype.EventReleased, now)
+		v.vacate(l, e.Session, e.Kind != locktype.EventReleased, now)
 	}
 }
 
@@ -292,11 +298,11 @@ func (v *View) endHold(l *lock, hasExpired bool, now time.Time) {
 }
 
 // vacate records that nobody holds or wants a key any more.
-func (v *View) vacate(key string, last sessions.ID, isLost bool, now time.Time) {
+func (v *View) vacate(l *lock, last sessions.ID, isLost bool, now time.Time) {
 	if !isLost && last != v.self && v.stateOf(last).Accepts() {
-		v.release(key, last, now)
+		v.release(l.key, release{by: last, at: now, heldSince: l.heldSince})
 	} else {
-		v.free(key, now)
+		v.free(l.key, now)
 	}
 }
 
