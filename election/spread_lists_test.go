@@ -73,7 +73,7 @@ func TestSpreadFailsOverWithoutANewList(t *testing.T) {
 	for name, event := range map[string]func(*fleet){
 		"a pod dies":         func(f *fleet) { f.kill(1) },
 		"a pod is unhealthy": func(*fleet) { isSick.Store(true) },
-		"a node shuts down":  func(f *fleet) { require.NoError(t, f.Node(1).Shutdown(t.Context())) },
+		"a node shuts down":  func(f *fleet) { require.NoError(f.t, f.Node(1).Shutdown(f.t.Context())) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFleet(t, threeInstances, func(t *testing.T, f *fleet) {

@@ -15,8 +15,8 @@ type ceiling struct {
 	awaySince []time.Time
 }
 
-// find returns the ceiling for the free keys of a round.
-func (c *ceiling) find(r *round) int {
+// find returns the ceiling for the free keys of a round, and when it has last stopped waiting for a process.
+func (c *ceiling) find(r *round) (limit int, raisedAt time.Time) {
 	keys := r.allKeys()
 	processes := r.countProcesses()
 	present := slices.DeleteFunc(allReceivers(r.members), func(m *load) bool { return m.report.Keys*processes < keys })
@@ -26,12 +26,13 @@ func (c *ceiling) find(r *round) int {
 		c.awaySince = append(c.awaySince, r.now)
 	}
 	for _, since := range c.awaySince {
-		if len(r.view.freeSince) == 0 || !r.hasWaitedForOthers(since) {
+		if len(r.view.freeSince) == 0 || !r.hasPassed(r.endOfWaitForOthers(since)) {
 			break
 		}
 		processes--
+		raisedAt = r.endOfWaitForOthers(since)
 	}
-	return twiceAShare(keys, processes)
+	return twiceAShare(keys, processes), raisedAt
 }
 
 func twiceAShare(keys, members int) int {
@@ -62,10 +63,10 @@ func (r *round) countProcesses() int {
 	return max(r.local.Processes-stopping-skipped, len(r.members)-stopping-young)
 }
 
-// hasWaitedForOthers reports whether ceilingPatience has passed since a time, and since this member began to accept keys.
+// endOfWaitForOthers returns when ceilingPatience has passed since a time, and since this member began to accept keys.
 // After an outage, the others may recover a little later.
-func (r *round) hasWaitedForOthers(since time.Time) bool {
-	return r.hasPassed(latest(since, r.local.AcceptingSince).Add(ceilingPatience))
+func (r *round) endOfWaitForOthers(since time.Time) time.Time {
+	return latest(since, r.local.AcceptingSince).Add(ceilingPatience)
 }
 
 func latest(a, b time.Time) time.Time {

@@ -34,18 +34,19 @@ func (r *round) findLeaderlessKeys() {
 }
 
 // placeFreeKeys claims this member's part of the keys without a holder. lastJoin is when a member last began to accept keys.
-func (r *round) placeFreeKeys(lastJoin time.Time, ceiling int) {
+func (r *round) placeFreeKeys(lastJoin time.Time, c *ceiling) {
+	ceiling, raisedAt := c.find(r)
 	if !r.accepts() {
 		return
 	}
 	room := ceiling - r.byID[r.local.Session].keys
-	own, overdue := r.divideFreeKeys(lastJoin, ceiling)
+	own, overdue := r.divideFreeKeys(lastJoin, raisedAt, ceiling)
 	r.claimWithinLimits(own, overdue, room)
 }
 
 // divideFreeKeys adds the free keys to the loads of their receivers. It returns the keys that this member should take by now:
 // its own share, and the overdue keys of the other shares.
-func (r *round) divideFreeKeys(lastJoin time.Time, ceiling int) (own, overdue []string) {
+func (r *round) divideFreeKeys(lastJoin, raisedAt time.Time, ceiling int) (own, overdue []string) {
 	free := slices.DeleteFunc(slices.Collect(maps.Keys(r.view.freeSince)), r.isClaimed)
 	if len(free) == 0 {
 		return nil, nil
@@ -60,6 +61,7 @@ func (r *round) divideFreeKeys(lastJoin time.Time, ceiling int) (own, overdue []
 	if !r.hasPassed(start) {
 		return nil, nil
 	}
+	start = latest(start, raisedAt) // a member that the ceiling has held back is not late
 	receivers := make([]*load, len(shares))
 	for i, s := range shares {
 		receivers[i] = s.load
@@ -93,7 +95,7 @@ func (r *round) claimWithinLimits(own, overdue []string, room int) {
 	}
 	claimUpTo := func(window int, keys []string) {
 		for _, key := range keys {
-			if underWay < window && !r.local.Busy[key] && (room > 0 || r.hasWaitedForOthers(r.view.freeSince[key])) {
+			if underWay < window && !r.local.Busy[key] && (room > 0 || r.hasPassed(r.endOfWaitForOthers(r.view.freeSince[key]))) {
 				r.claim(key, sessions.ID{})
 				underWay++
 				room--

@@ -88,7 +88,7 @@ func (p *Planner) Plan(view *View, local Local, now time.Time) Plan {
 	p.probation.plan(r)
 	p.rebalance(r) // before the loads include keys that nobody has requested yet, since those depend on the list
 	r.findLeaderlessKeys()
-	r.placeFreeKeys(p.lastJoin, p.ceiling.find(r))
+	r.placeFreeKeys(p.lastJoin, &p.ceiling)
 	r.placeAbandonedKeys()
 	return r.plan
 }

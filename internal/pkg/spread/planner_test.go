@@ -260,6 +260,20 @@ func TestClaimsUnderWayDoNotRaiseTheCeiling(t *testing.T) {
 	}
 }
 
+func TestMembersShareTheKeysThatTheCeilingHasHeldBack(t *testing.T) {
+	w, list := newWorld(), listOf(t, numbered(24))
+	for range 2 {
+		w.join(Established, list).Processes = 6
+	}
+	for _, want := range [][]int{{8, 8}, {12, 12}} {
+		for claim, m := range w.allClaims(t) { // which also checks that neither steps in for the other
+			w.carryOut(m, claim)
+		}
+		require.Equal(t, want, w.loads())
+		w.now = w.now.Add(ceilingPatience)
+	}
+}
+
 func TestTheShareOfADeadMemberIsDividedAmongTheOthers(t *testing.T) {
 	w, list := newWorld(), listOf(t, numbered(400))
 	for range 5 {
