@@ -5,13 +5,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
-)
 
-// These divide the longest backoff, so that they follow the option Retry. By default they give 5, 10 and 2 s.
-const (
-	earlyRetriesPerBackoff = 6
-	recoveriesPerBackoff   = 3
-	jitterDivisor          = 15
+	"github.com/quorumlock/quorumlock/internal/pkg/spread"
 )
 
 // An outage lets a member's keys resume soon after most of them have failed, as they do while a database is down. Shorter
@@ -41,7 +36,7 @@ func (o *outage) update(isOngoing bool, now time.Time) (next time.Time) {
 		return time.Time{}
 	}
 	if !now.Before(o.earlyRetryAt) {
-		o.earlyRetryAt = now.Add(o.maxBackoff / earlyRetriesPerBackoff)
+		o.earlyRetryAt = now.Add(o.maxBackoff / spread.EarlyRetryDivisor)
 		select {
 		case o.earlyRetry <- struct{}{}:
 		default: // all keys are in a call
@@ -54,7 +49,7 @@ func (o *outage) update(isOngoing bool, now time.Time) (next time.Time) {
 func (o *outage) noteRecovery() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.isOngoing && time.Since(o.recoveredAt) >= o.maxBackoff/recoveriesPerBackoff {
+	if o.isOngoing && time.Since(o.recoveredAt) >= o.maxBackoff/spread.RecoveryDivisor {
 		o.recoveredAt = time.Now()
 		close(o.recovered)
 		o.recovered = make(chan struct{})
@@ -77,6 +72,6 @@ func (o *outage) backOff(ctx context.Context, delay time.Duration, recovered <-c
 	case <-ctx.Done():
 	case <-o.earlyRetry:
 	case <-recovered:
-		_ = sleep(ctx, rand.N(o.maxBackoff/jitterDivisor)) // or all keys would reach the database at once
+		_ = sleep(ctx, rand.N(o.maxBackoff/spread.RecoveryJitterDivisor)) // or all keys would reach the database at once
 	}
 }

@@ -64,6 +64,13 @@ const (
 	forgetFailuresAfter = 10 * time.Minute
 )
 
+// The durations of an outage are fractions of the longest backoff, so that they follow the option Retry.
+const (
+	EarlyRetryDivisor     = 6  // one key retries early every 5 s by default
+	RecoveryDivisor       = 3  // a recovery ends the backoffs at most every 10 s
+	RecoveryJitterDivisor = 15 // the keys then retry within 2 s
+)
+
 // Keys that kill their process.
 const (
 	// TrialPeriod is how long after its start a key is blamed for the death of its process.
