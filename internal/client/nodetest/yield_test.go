@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -87,6 +88,7 @@ func TestSlowLinkGetsNoCopiesOfABatch(t *testing.T) {
 			return sentFrames{s, protocol.FrameEntry, &entries}
 		})
 		simtest.Acquired(t, client, "first")
+		synctest.Wait() // the call may return while the client still handles the rest of its answer
 		way.SetReachable()
 		way.SetFaults(simtest.Slow(3500 * time.Millisecond))
 		entries.Store(0)
