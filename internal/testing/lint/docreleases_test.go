@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -41,14 +42,14 @@ func TestReleasedCodeFindsItsHeadings(t *testing.T) {
 	}
 }
 
-// releaseHeading matches the changelog's heading for a release without a tag.
-var releaseHeading = regexp.MustCompile(`(?m)^## ([0-9a-f]{7,8})$`)
+// releaseCommit matches the commit by which the changelog names a release without a tag.
+var releaseCommit = regexp.MustCompile(`\b[0-9a-f]{7,8}\b`)
 
 // A user's page describes main. Contributors need earlier releases too, for the arguments and tests of a rolling upgrade.
 func TestUsersPagesNameNoRelease(t *testing.T) {
 	changelog, err := os.ReadFile(filepath.Join("..", "..", "..", "CHANGELOG.md"))
 	require.NoError(t, err)
-	releases := releaseHeading.FindAllStringSubmatch(string(changelog), -1)
+	releases := slices.Compact(slices.Sorted(slices.Values(releaseCommit.FindAllString(string(changelog), -1))))
 	require.NotEmpty(t, releases)
 	for _, p := range documents(t) {
 		isForContributors := filepath.Base(filepath.Dir(p)) == "design" || filepath.Base(p) == "TESTING.md"
@@ -58,8 +59,8 @@ func TestUsersPagesNameNoRelease(t *testing.T) {
 		page, err := os.ReadFile(p)
 		require.NoError(t, err)
 		for _, release := range releases {
-			if strings.Contains(string(page), release[1]) {
-				t.Errorf("%s names the release %s: move the passage to the changelog", filepath.ToSlash(p), release[1])
+			if strings.Contains(string(page), release) {
+				t.Errorf("%s names the release %s: move the passage to the changelog", filepath.ToSlash(p), release)
 			}
 		}
 	}
