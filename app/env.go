@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
@@ -125,7 +125,7 @@ func (env environment) options() (o quorumlock.Options, err error) {
 		case on:
 			warnSingleReplica("QUORUMLOCK_DEV is set")
 			o = quorumlock.Dev()
-			node.OverridesOf(&o).Warned.ClusterOfOne = true
+			door.Overrides(&o).Warned.ClusterOfOne = true
 			return o, nil
 		}
 	}
@@ -136,7 +136,7 @@ func (env environment) options() (o quorumlock.Options, err error) {
 	if typed.HasUnexpandedVariable(o.Cluster) { // only a warning: a cluster may already run under this name
 		warn(fmt.Sprintf("quorumlock: QUORUMLOCK_CLUSTER contains a variable that was not expanded: %.128q. "+
 			"Kubernetes expands $(NAME) only if NAME comes earlier in env. Stop all processes before you correct the name", o.Cluster))
-		node.OverridesOf(&o).Warned.ClusterName = o.Cluster
+		door.Overrides(&o).Warned.ClusterName = o.Cluster
 	}
 	if discover != "" {
 		err = env.setDiscover(&o, discover, address)

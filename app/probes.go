@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	internalnode "github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/origin"
 )
 
@@ -31,7 +31,7 @@ func Live(node *quorumlock.Node, checks ...func() error) http.Handler {
 				return "", err
 			}
 		}
-		return "ok", cmp.Or(node.Status().Err, (*internalnode.Node)(node).CheckFunctions())
+		return "ok", cmp.Or(node.Status().Err, door.Core(node).CheckFunctions())
 	})
 }
 
@@ -57,15 +57,15 @@ func Live(node *quorumlock.Node, checks ...func() error) http.Handler {
 // and the health level.
 func Ready(node *quorumlock.Node) http.Handler {
 	return probe(node, func(ctx context.Context) (string, error) {
-		s, report := (*internalnode.Node)(node).Diagnose()
+		s, report := door.Core(node).Diagnose()
 		if s.Err != nil {
 			return "", s.Err
 		}
 		err := checkReady(&s, report.Message().String())
-		if reason := (*internalnode.Node)(node).ProbeRollout(err == nil); reason != "" {
+		if reason := door.Core(node).ProbeRollout(err == nil); reason != "" {
 			return "ok: " + reason, nil
 		}
-		refusal := (*internalnode.Node)(node).CheckRollout(ctx, err == nil)
+		refusal := door.Core(node).CheckRollout(ctx, err == nil)
 		return "ok", cmp.Or(refusal, err) // the refusal may be why the node is not ready
 	})
 }

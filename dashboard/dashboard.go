@@ -17,8 +17,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/origin"
 )
 
@@ -196,7 +196,7 @@ var pagesServedBeforeID = map[string]bool{"cluster": true, "busiest": true}
 
 // status also reports whether the node is an instance in a grace period, during which its client has no link.
 func (h *handler) status() (s quorumlock.Status, inGrace bool) {
-	s, report := (*node.Node)(h.node).Diagnose()
+	s, report := door.Core(h.node).Diagnose()
 	return s, report.Cause == health.GracePeriod && h.deployment() == raft.WithDiscover
 }
 
@@ -224,7 +224,7 @@ func (h *handler) servePage(resp *responder, p page) error {
 }
 
 // deployment returns how the node takes part in its cluster, which the public API does not say.
-func (h *handler) deployment() raft.Deployment { return (*node.Node)(h.node).Deployment() }
+func (h *handler) deployment() raft.Deployment { return door.Core(h.node).Deployment() }
 
 type staleKey struct{}
 

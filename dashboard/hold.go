@@ -13,7 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
-	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
@@ -193,7 +193,7 @@ func (c *holdConn) acquire(ctx context.Context) (res acquireResult) {
 
 // serve acquires the lock for the client and holds it until the client releases it or disconnects, or the lock is lost.
 func (c *holdConn) serve(ctx context.Context) {
-	if limit := (*node.Node)(c.h.node).SessionManager().MaxRemoteLease(); limit > 0 && c.lease > limit {
+	if limit := door.Core(c.h.node).SessionManager().MaxRemoteLease(); limit > 0 && c.lease > limit {
 		c.write(api.HoldAnswer{State: api.HoldRefused, MaxLease: limit.Milliseconds(), Error: fmt.Sprintf(
 			"the lease is %v: must be at most %v with Options.Discover, since a new cluster waits only that long for old locks", c.lease, limit)})
 		return

@@ -6,20 +6,21 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
 // instances returns the table of instances, which is empty without Options.Discover. It may ask the leader.
 func (h *handler) instances(ctx context.Context) node.InstanceTable {
-	return (*node.Node)(h.node).Instances(ctx)
+	return door.Core(h.node).Instances(ctx)
 }
 
 // knownInstances asks no other instance, and so may name only this one and the members.
 func knownInstances(n *quorumlock.Node) node.InstanceTable {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	return (*node.Node)(n).Instances(ctx)
+	return door.Core(n).Instances(ctx)
 }
 
 // hasReplica reports whether s describes a replica. Status.Client is also true for an instance that hosts a non-voter.

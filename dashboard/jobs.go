@@ -9,7 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
-	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -33,7 +33,7 @@ func (h *handler) loadJobs(ctx context.Context, r *http.Request) (any, error) {
 	}
 	h.describeReplicaClaimants(ctx, v.Jobs.Jobs)
 	h.describeClientClaimants(ctx, v.Jobs.Jobs)
-	nextRuns := (*node.Node)(h.node).NextRuns()
+	nextRuns := door.Core(h.node).NextRuns()
 	for i, job := range v.Jobs.Jobs {
 		v.Rows = append(v.Rows, jobRow{Job: job, LastSuccess: infos[i].LastSuccess, NextRun: nextRuns.Get(job.Name)})
 	}

@@ -16,8 +16,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -125,7 +125,7 @@ func (h *handler) loadCluster(ctx context.Context) clusterPage {
 	if errors.Is(err, errStarting) { // the health already explains the wait
 		err = nil
 	}
-	s, report := (*node.Node)(h.node).Diagnose()
+	s, report := door.Core(h.node).Diagnose()
 	warnings := slices.DeleteFunc(s.Warnings, func(w string) bool { return w == s.Health.String() })
 	report = report.AfterQuorumCheck(err)
 	s.Health = report.Health

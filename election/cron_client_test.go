@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
@@ -32,9 +33,9 @@ func connect(t *testing.T, dial link.Dial, lead time.Duration) (*quorumlock.Node
 	clock := simlog.NewClock(1000)
 	clock.SetWall(lead)
 	probe.InstallClock(&o, clock, clock.Trust)
-	client, err := link.Connect(t.Context(), &o, link.Route{Dial: dial})
+	client, err := door.Connect(t.Context(), o, link.Route{Dial: dial})
 	require.NoError(t, err)
-	return client.(*quorumlock.Node), clock
+	return client, clock
 }
 
 func TestCronWithSkewedClocks(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 )
@@ -60,7 +61,7 @@ func (r *jobRunner) claim(ctx context.Context, hold *quorumlock.Hold, plan *cron
 	if r.planner.AtLeastOnce {
 		return r.node.ClaimTick(detached, r.name, plan.Claim)
 	}
-	won, _, err = impl(r.node).ClaimRun(detached, r.name, cron.Time(plan.Claim))
+	won, _, err = door.Core(r.node).ClaimRun(detached, r.name, cron.Time(plan.Claim))
 	if errors.Is(err, node.ErrSkipped) {
 		if run != 0 { // the cluster was replaced after the plan
 			r.reportMiss(cron.Miss{Runs: cron.Runs{First: run, Last: run, Count: 1}, Cause: err})
@@ -105,7 +106,7 @@ func (r *jobRunner) run(draining context.Context, hold *quorumlock.Hold, plan *c
 
 	jobCtx, cancel := hold.Context(draining)
 	defer cancel()
-	defer impl(r.node).TrackFunction(hold, 0 /* the default grace */)()
+	defer door.Core(r.node).TrackFunction(hold, 0 /* the default grace */)()
 	began := r.env.LeaseClock()
 	err := errors.Join(r.call(jobCtx, planned, hold.Token()), hold.Err())
 	r.stale.record(hold.Err(), err)

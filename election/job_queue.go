@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -72,7 +73,7 @@ func (q *jobQueue) shouldJoin(ctx context.Context, plan *cron.Plan) bool {
 // mayBeNewest reports whether no waiter is known to have started after this process. Instances and other clients are numbered
 // in the order in which they start. A replica's ID says nothing about its age, but there are only a few replicas.
 func (q *jobQueue) mayBeNewest(waiters []quorumlock.Waiter) bool {
-	self := impl(q.node).SessionManager().ID().Replica
+	self := door.Core(q.node).SessionManager().ID().Replica
 	if !sessions.IsClient(self) {
 		return true
 	}

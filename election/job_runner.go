@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -47,12 +48,12 @@ func (r *jobRunner) loop(ctx context.Context) error {
 	r.began = r.env.LeaseClock()
 	due := cron.Time(schedule.Next(r.now()))
 	r.updateStats(func(s *quorumlock.JobStats) { s.Due = due })
-	if err := impl(r.node).AwaitClockLead(ctx); err != nil {
+	if err := door.Core(r.node).AwaitClockLead(ctx); err != nil {
 		return err
 	}
 	if r.planner.AtLeastOnce {
 		// A handover goes by the age of sessions. One that opens at its first use would make an old process look new.
-		impl(r.node).SessionManager().PublishOwner()
+		door.Core(r.node).SessionManager().PublishOwner()
 	}
 	for {
 		var next int64
@@ -98,11 +99,11 @@ func (r *jobRunner) workUntilIdle(ctx context.Context) (next int64, err error) {
 	}
 }
 
-func (r *jobRunner) now() int64 { return impl(r.node).JobClock() }
+func (r *jobRunner) now() int64 { return door.Core(r.node).JobClock() }
 
 // plan reads the job's record, which writes no log entry.
 func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
-	n := impl(r.node)
+	n := door.Core(r.node)
 	registers, mayBeRestored, err := n.RegistersOfJob(ctx, r.name)
 	if err != nil {
 		return cron.Plan{}, err
@@ -269,7 +270,7 @@ func (r *jobRunner) retry(ctx context.Context, f func() error) error {
 // detach returns a context that outlasts ctx by releaseTimeout, or until the quorum is known to be lost.
 func (r *jobRunner) detach(ctx context.Context) (detached context.Context, stop func()) {
 	return outlast(ctx, func(extended context.Context) {
-		withQuorum, stop := impl(r.node).WithQuorum(extended)
+		withQuorum, stop := door.Core(r.node).WithQuorum(extended)
 		defer stop()
 		_ = sleep(withQuorum, releaseTimeout)
 	})
@@ -314,7 +315,7 @@ func (r *jobRunner) sleepAtMostUntil(ctx context.Context, d time.Duration, next 
 // sleep returns an error as soon as ctx ends or the node stops.
 func (r *jobRunner) sleep(ctx context.Context, d time.Duration) error {
 	if !r.env.Sleep(d, ctx.Done()) {
-		return impl(r.node).SessionManager().Err()
+		return door.Core(r.node).SessionManager().Err()
 	}
 	return ctx.Err()
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 )
 
@@ -27,7 +28,7 @@ func newShutdownGuard() *shutdownGuard {
 
 // begin must precede the claim. It returns ErrClosed if Shutdown has begun, so that no further attempt is claimed.
 func (g *shutdownGuard) begin(cronCtx context.Context, r *jobRunner, hold *quorumlock.Hold) error {
-	m := impl(r.node).SessionManager()
+	m := door.Core(r.node).SessionManager()
 	remove, err := m.BeforeShutdown(func(ctx context.Context) {
 		ctx, cancel := hold.Context(ctx)
 		defer cancel()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -98,7 +99,7 @@ func Observe(ctx context.Context, node *quorumlock.Node, name string) iter.Seq2[
 			yield(Leader{}, err)
 			return
 		}
-		o := observer{node: impl(node), name: name, yield: yield}
+		o := observer{node: door.Core(node), name: name, yield: yield}
 		if err := o.run(ctx); err != nil {
 			yield(Leader{}, err)
 		}

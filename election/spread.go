@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
@@ -64,10 +65,10 @@ func Spread(ctx context.Context, node *quorumlock.Node, prefix string,
 	if err := errors.Join(check.Context(ctx), spread.CheckPrefix(prefix), c.checkForSpread()); err != nil {
 		return err
 	}
-	log := logqueue.New(cmp.Or(c.log, impl(node).Logger()))
+	log := logqueue.New(cmp.Or(c.log, door.Core(node).Logger()))
 	c.log = log.With("spread", prefix)
 	defer logqueue.Flush(c.log, logFlushTimeout)
-	stats := impl(node).SpreadStats()
+	stats := door.Core(node).SpreadStats()
 	defer stats.Retain(prefix)()
 	if stats.IsShared(prefix) {
 		c.log.Warn("this node already has a spread with this prefix, and each key goes to only one of them")
@@ -114,5 +115,5 @@ type spreadCall struct {
 func (s *spreadCall) wake() { proc.Signal(s.changed) }
 
 func (s *spreadCall) updateStats(update func(*quorumlock.SpreadStats)) {
-	impl(s.node).SpreadStats().Update(s.prefix, update)
+	door.Core(s.node).SpreadStats().Update(s.prefix, update)
 }

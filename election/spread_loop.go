@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/pkg/spread"
 )
 
@@ -205,7 +206,7 @@ func (l *spreadLoop) localState(now time.Time) (local spread.Local, established 
 	local.List = l.keys.applyList(listing.list)
 	local.ListedAt = listing.requestedAt
 	local.ListFailing = listing.isFailing
-	local.Processes = impl(l.node).CountProcesses()
+	local.Processes = door.Core(l.node).CountProcesses()
 	local.Work = l.keys.failures.work(l.keys.count())
 	healthErr := l.healthErr.Load()
 	if healthErr != nil {
@@ -239,7 +240,7 @@ func (l *spreadLoop) seniority(now time.Time) (state spread.State, until time.Ti
 	}
 	state = spread.New
 	until = l.acceptingSince.Add(spread.NewFor)
-	if impl(l.node).CrashesInARow() > 0 {
+	if door.Core(l.node).CrashesInARow() > 0 {
 		state = spread.Restarted
 		until = l.acceptingSince.Add(spread.RestartedFor)
 	}

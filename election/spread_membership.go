@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/spread"
@@ -151,7 +151,7 @@ func (m *membership) leave(ctx context.Context) {
 	}
 	detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
-	detached, stop := link.WithQuorum(detached, m.node) // do not wait once the quorum is lost
+	detached, stop := door.Core(m.node).WithQuorum(detached) // do not wait once the quorum is lost
 	defer stop()
 	m.log.Info("left the spread", "release", session.Close(detached))
 }

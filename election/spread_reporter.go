@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/spread"
 )
@@ -50,7 +51,7 @@ func (r *spreadReporter) report(local spread.Local, plan *spread.Plan, now time.
 		Leaderless:     plan.Leaderless.Count,
 		LeaderlessKeys: plan.Leaderless.First,
 		ListFailing:    local.ListFailing,
-		IsInCrashLoop:  local.State == spread.Restarted && impl(r.node).CrashesInARow() > 1,
+		IsInCrashLoop:  local.State == spread.Restarted && door.Core(r.node).CrashesInARow() > 1,
 		IsCrowded:      r.isCrowded(plan.Receivers),
 		Records:        records,
 	}.Encode()
@@ -85,7 +86,7 @@ func (r *spreadReporter) count(own quorumlock.SpreadStats) {
 // isCrowded reports whether this process runs more than one and a half shares of the keys of all its spreads, and one key.
 func (r *spreadReporter) isCrowded(receivers int) bool {
 	var spreads, listed, held int
-	for s := range impl(r.node).SpreadStats().Values() {
+	for s := range door.Core(r.node).SpreadStats().Values() {
 		spreads++
 		listed += s.Keys
 		held += s.Leading
@@ -110,7 +111,7 @@ func (r *spreadReporter) holdRollout(mustWait bool) {
 	switch {
 	case mustWait && r.resumeRollout == nil:
 		reason := fmt.Sprintf("spread %s has never got its list of keys in this process, although other processes may get it. The log has any error", check.Quote(r.prefix))
-		r.resumeRollout = impl(r.node).HoldRollout(reason)
+		r.resumeRollout = door.Core(r.node).HoldRollout(reason)
 	case !mustWait && r.resumeRollout != nil:
 		r.resumeRollout()
 		r.resumeRollout = nil

@@ -3,6 +3,7 @@ package election
 import (
 	"fmt"
 
+	"github.com/quorumlock/quorumlock/internal/door"
 	internalnode "github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 )
@@ -26,7 +27,7 @@ func (w *standingWarning) set(call *spreadCall, problem string, err error) {
 	w.clear()
 	withStack(call.log, err).Warn(problem, "err", err)
 	w.text = text
-	w.remove = impl(call.node).AddWarning(text)
+	w.remove = door.Core(call.node).AddWarning(text)
 }
 
 func (w *standingWarning) clear() {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/spread"
 )
@@ -24,7 +25,7 @@ type spreadWatch struct {
 }
 
 func newSpreadWatch(call *spreadCall, m *membership) *spreadWatch {
-	ttl := impl(call.node).SessionManager().SessionTTL
+	ttl := door.Core(call.node).SessionManager().SessionTTL
 	return &spreadWatch{spreadCall: call, membership: m, ttl: ttl, loadsChanged: make(chan struct{}, 1), view: spread.NewView(call.prefix, ttl)}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/door"
 )
 
 // writesAreStale says in the node's warning why an election is failing. The runbook quotes it.
@@ -52,7 +53,7 @@ func (w *staleWarning) record(termErr, err error) {
 	w.remove = nil
 	w.streak.record(termErr, err)
 	if w.streak.needsWarning() {
-		w.remove = impl(w.node).ReportElectionFailure(w.name, writesAreStale, err)
+		w.remove = door.Core(w.node).ReportElectionFailure(w.name, writesAreStale, err)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
@@ -135,7 +136,7 @@ func (l *termLoop) call(t *Term, returned chan<- struct{}) (termErr, err error) 
 		return t.Err(), nil // the term ended just as the lock was granted
 	}
 	l.log.Log(t.ctx, l.routineLevel(), "term began", "token", t.Token())
-	defer impl(t.node).TrackFunction(t.hold, l.config.grace)()
+	defer door.Core(t.node).TrackFunction(t.hold, l.config.grace)()
 	if l.config.noRetry {
 		err = harmless(l.lead(t))
 	} else {

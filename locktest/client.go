@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
@@ -50,11 +51,11 @@ func (c *Cluster) Client(ctx context.Context, o quorumlock.Options) (*Client, er
 	if o.Owner == "" {
 		o.Owner = "client-" + strconv.FormatUint(c.clientCount.Add(1), 10)
 	}
-	node, err := link.Open(ctx, &o, nil /* no resumable identity */, client.dial) // opens a node without a replica
+	node, err := door.Connect(ctx, o, link.Route{Dial: client.dial})
 	if err != nil {
 		return nil, err
 	}
-	client.Node = node.(*quorumlock.Node)
+	client.Node = node
 	c.mu.Lock()
 	closing := c.closing
 	if !closing {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
@@ -209,9 +210,9 @@ func (c *Cluster) Node(replica uint64) *quorumlock.Node {
 }
 
 // runningNode returns the Node that serves a replica's clients, or nil if the replica is down.
-func (c *Cluster) runningNode(replica uint64) any {
+func (c *Cluster) runningNode(replica uint64) lab.Server {
 	if h := c.mustHost(replica); h.isRunning() {
-		return c.Node(replica)
+		return door.Core(c.Node(replica))
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/origin"
 )
@@ -32,7 +33,7 @@ func (h *handler) identifyCaller(r *http.Request) (*link.Caller, error) {
 		h.logRefusal(r)
 		return nil, errUnknownCaller
 	}
-	certName, err := link.NameOf(link.Cluster(h.node), r.TLS) // the client's name in this cluster, from its certificate
+	certName, err := link.NameOf(door.Core(h.node).ClusterName(), r.TLS) // the client's name in this cluster, from its certificate
 	if err != nil {
 		return nil, err
 	}
@@ -55,6 +56,6 @@ func (h *handler) identifyCaller(r *http.Request) (*link.Caller, error) {
 func (h *handler) logRefusal(r *http.Request) {
 	last, now := h.refusalLoggedAt.Load(), time.Now()
 	if (last == nil || now.Sub(*last) >= time.Minute) && h.refusalLoggedAt.CompareAndSwap(last, &now) {
-		link.Logger(h.node).Warn("refused a client", "from", r.RemoteAddr, "err", errUnknownCaller)
+		door.Core(h.node).Logger().Warn("refused a client", "from", r.RemoteAddr, "err", errUnknownCaller)
 	}
 }

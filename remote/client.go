@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 )
 
@@ -101,11 +102,7 @@ func connectOver(ctx context.Context, o Options, dial dialFunc, base quorumlock.
 		route := linkDialer.route()
 		route.Cluster = o.Cluster
 		route.Identity = clientIdentity
-		node, err := link.Connect(ctx, new(base), route)
-		if err != nil {
-			return nil, err
-		}
-		return node.(*quorumlock.Node), nil
+		return door.Connect(ctx, base, route)
 	})
 	if denial := linkDialer.denialError(); denial != nil && errors.Is(err, quorumlock.ErrNoQuorum) && ctx.Err() != nil {
 		return nil, fmt.Errorf("%w: %w", denial, ctx.Err()) // ctx ended before every address was tried

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 )
 
@@ -83,7 +84,7 @@ func NewHandler(node *quorumlock.Node, o HandlerOptions) http.Handler {
 	if o.MaxClients <= 0 {
 		o.MaxClients = 1 << 14
 	}
-	if err := link.CheckQuotas(o.Quotas); err != nil {
+	if err := door.CheckQuotas(o.Quotas); err != nil {
 		panic(err)
 	}
 	h := &handler{node: node, options: o, mux: http.NewServeMux()}
@@ -128,7 +129,7 @@ func (h *handler) serveLink(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusForbidden)
 		return
 	}
-	if err := link.CheckServing(h.node); err != nil {
+	if err := door.Core(h.node).CheckServing(); err != nil {
 		w.Header().Set(noReplicaHeader, url.Values{"cluster": {err.Cluster}, "id": {err.ClusterID}}.Encode())
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
@@ -144,7 +145,7 @@ func (h *handler) serveLink(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	ctx, node := context.WithoutCancel(r.Context()), h.node
-	go link.Serve(ctx, node, caller, newStream(conn, maxRequestBytes)) // the node logs any error that matters
+	go door.Core(node).Serve(ctx, caller, newStream(conn, maxRequestBytes)) // the node logs any error that matters
 }
 
 // Protocols returns the value for http.Server.Protocols on a server that serves clients: HTTP/1.1, and HTTP/2 with and

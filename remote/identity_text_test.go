@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 )
@@ -52,9 +53,10 @@ func TestIdentityWithALineEnd(t *testing.T) {
 	require.NoError(t, err)
 	for name, content := range map[string]string{"text": "made by echo, long ago\n", "random": "\x00\xff\x80 some random bytes\n"} {
 		secret := sha256.Sum256([]byte(content))
-		earlier, err := link.Open(patiently(t), &quorumlock.Options{SessionTTL: o.SessionTTL}, &link.Identity{Secret: secret[:]}, newDialer(urls, nil, nil).dial)
+		earlier, err := door.Connect(patiently(t), quorumlock.Options{SessionTTL: o.SessionTTL},
+			link.Route{Identity: &link.Identity{Secret: secret[:]}, Dial: newDialer(urls, nil, nil).dial})
 		require.NoError(t, err)
-		leave(earlier.(*quorumlock.Node), name)
+		leave(earlier, name)
 		resume(content, name)
 		resume(content, name)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -38,7 +39,7 @@ func TestClientOfInstances(t *testing.T) {
 			return errors.As(refusal, &noReplica)
 		})
 		require.ErrorContains(t, refusal, "this instance hosts no replica")
-		require.Equal(t, link.NoReplicaError{Cluster: link.Cluster(voter), ClusterID: voter.Status().ClusterID}, *noReplica)
+		require.Equal(t, link.NoReplicaError{Cluster: door.Core(voter).ClusterName(), ClusterID: voter.Status().ClusterID}, *noReplica)
 		client, err := connectOver(ctx, Options{Replicas: urls}, m.dial, m.base)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, client.Close()) }()

@@ -7,7 +7,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1"
 )
 
@@ -44,7 +44,7 @@ func (quorumInterceptor) WrapStreamingClient(next connect.StreamingClientFunc) c
 // callWithQuorum runs call unless quorum is already lost, and cancels it if quorum is lost meanwhile. A call that
 // succeeds anyway keeps its result.
 func (q quorumInterceptor) callWithQuorum(ctx context.Context, call func(context.Context) error) error {
-	ctx, cancel := link.WithQuorum(ctx, q.node)
+	ctx, cancel := door.Core(q.node).WithQuorum(ctx)
 	defer cancel()
 	err := context.Cause(ctx)
 	if !errors.Is(err, quorumlock.ErrNoQuorum) {

@@ -16,7 +16,9 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1"
 	"github.com/quorumlock/quorumlock/remote/quorumlockv1/quorumlockv1connect"
 )
@@ -118,14 +120,14 @@ const noCheck Verb = ""
 
 // authorize returns the replica's lock API for this caller. Unless verb is noCheck, it first checks that the caller may
 // apply verb to name. The API is called numbered because a caller may number its requests, which makes retries safe.
-func (s *service) authorize(ctx context.Context, verb Verb, name string) (link.NumberedHosting, error) {
+func (s *service) authorize(ctx context.Context, verb Verb, name string) (lockservice.Hosting, error) {
 	caller := ctx.Value(callerKey{}).(*link.Caller)
 	if verb != noCheck {
 		if err := caller.May(ctx, string(verb), name); err != nil {
 			return nil, newConnectError(connect.CodePermissionDenied, quorumlockv1.Failure_REASON_DENIED, err)
 		}
 	}
-	return link.HostNumbered(s.node, caller), nil
+	return door.Core(s.node).LockService(caller), nil
 }
 
 // OpenSession opens a session. The caller must number each claim (lock request), so that a repeated call can be told from
@@ -251,7 +253,7 @@ func (s *service) List(ctx context.Context, r *quorumlockv1.ListRequest) (*quoru
 	if err != nil {
 		return nil, toConnectError(err)
 	}
-	locks, _ := locksToProto(page.([]quorumlock.LockInfo)) // locks that do not fit start the next page
+	locks, _ := locksToProto(page) // locks that do not fit start the next page
 	return &quorumlockv1.ListResponse{Locks: locks}, nil
 }
 

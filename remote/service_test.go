@@ -28,6 +28,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -278,7 +279,7 @@ func TestServiceAsksWhoMay(t *testing.T) {
 		require.Equal(t, connect.CodeInvalidArgument, connect.CodeOf(err))
 		require.ErrorContains(t, err, `names that begin with "fast/" are of the fast tier`)
 	}
-	_, err = link.HostSessions(node, &link.Caller{Name: "another"}).KeepAlive(t.Context(), session)
+	_, _, err = door.Core(node).LockService(&link.Caller{Name: "another"}).Renew(t.Context(), session)
 	require.ErrorIs(t, err, quorumlock.ErrSessionExpired)
 
 	// The services of gRPC for load balancers and tools.

@@ -113,14 +113,14 @@ func TestRefusedHandshakeIsNamedAlthoughAReplicaIsDown(t *testing.T) {
 	require.NotErrorIs(t, err, quorumlock.ErrDenied, "the client must keep trying, since its certificate may be renewed")
 }
 
-// A door is a listener that counts who comes.
-type door struct {
+// A countingListener counts who comes.
+type countingListener struct {
 	net.Listener
 	come func() // is called at each connection; guarded by mu
 	mu   sync.Mutex
 }
 
-func (d *door) Accept() (net.Conn, error) {
+func (d *countingListener) Accept() (net.Conn, error) {
 	conn, err := d.Listener.Accept()
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -132,7 +132,7 @@ func (d *door) Accept() (net.Conn, error) {
 
 // untilTheNextButOne returns a ctx that ends at the second connection from now: a client that comes again knows how
 // its first attempt ended.
-func (d *door) untilTheNextButOne(ctx context.Context) context.Context {
+func (d *countingListener) untilTheNextButOne(ctx context.Context) context.Context {
 	ctx, cancel := context.WithCancel(ctx)
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -158,7 +158,7 @@ func TestWrongURL(t *testing.T) {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = l.Close() })
-		callers := &door{Listener: l}
+		callers := &countingListener{Listener: l}
 		ctx := callers.untilTheNextButOne(t.Context())
 		go func() { _ = serve(callers) }()
 		url := "http://" + l.Addr().String()

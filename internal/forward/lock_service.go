@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/session"
 )
@@ -21,7 +22,7 @@ type LockService struct {
 	Err func() error
 	// Hosting returns a caller's view of the service, for a request of the given age. If the replica may no longer serve
 	// when a call ends, the call must return ErrWithheld in place of a lease.
-	Hosting     func(caller *link.Caller, age time.Duration) link.NumberedHosting
+	Hosting     func(caller *link.Caller, age time.Duration) lockservice.Hosting
 	ErrWithheld error
 }
 
@@ -50,14 +51,12 @@ func (s LockService) Serve(ctx context.Context, q *ServiceRequest, out io.Writer
 	return json.NewEncoder(out).Encode(r)
 }
 
-func (q *ServiceRequest) run(ctx context.Context, service link.NumberedHosting) (r ServiceResponse, err error) {
+func (q *ServiceRequest) run(ctx context.Context, service lockservice.Hosting) (r ServiceResponse, err error) {
 	switch q.Op {
 	case OpOpen:
 		r.Session, r.Lease, err = service.Open(ctx, q.Owner, q.TTL)
 	case OpOpenNumbered:
 		r.Session, r.Lease, err = service.OpenNumbered(ctx, q.Owner, q.TTL)
-	case OpKeepAlive:
-		r.Lease, err = service.KeepAlive(ctx, q.Session)
 	case OpRenew:
 		r.Lease, r.Lost, err = service.Renew(ctx, q.Session)
 	case OpClose:

@@ -12,7 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -20,7 +22,7 @@ var errWithheld = errors.New("withheld")
 
 // A fakeService is the lock service of a replica. It grants a lease of a minute, unless during fails.
 type fakeService struct {
-	link.NumberedHosting
+	lockservice.Hosting
 	during     func(*fakeService) error
 	quorum     context.Context
 	loseQuorum context.CancelCauseFunc
@@ -37,7 +39,7 @@ func newFakeService(t *testing.T) *fakeService {
 	return s
 }
 
-func (s *fakeService) AcquireClaim(_ context.Context, _ string, _ link.Claim, wait time.Duration, _ any) (link.Grant, error) {
+func (s *fakeService) AcquireClaim(_ context.Context, _ string, _ link.Claim, wait time.Duration, _ []session.AcquireOption) (link.Grant, error) {
 	s.wait = wait
 	return link.Grant{Lease: time.Minute}, s.during(s)
 }
@@ -46,7 +48,7 @@ func (s *fakeService) serve(q ServiceRequest) (json.RawMessage, error) {
 	service := LockService{
 		WithQuorum: func(context.Context) (context.Context, context.CancelFunc) { return context.WithCancel(s.quorum) },
 		Err:        func() error { return s.stopErr },
-		Hosting: func(caller *link.Caller, age time.Duration) link.NumberedHosting {
+		Hosting: func(caller *link.Caller, age time.Duration) lockservice.Hosting {
 			s.caller = caller
 			s.age = age
 			return s

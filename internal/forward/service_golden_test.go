@@ -19,7 +19,7 @@ func TestGoldenServiceRequests(t *testing.T) {
 	testenv.RequireReleasedJSON(t, "testdata/service-requests-21f55865.json", []ServiceRequest{
 		{Op: OpOpen, Owner: "owner", TTL: 1, CallerName: []byte{0xff}, CallerHost: "host", MaxClients: 2, Quotas: []locktype.Quota{{Holds: 3}}},
 		{Op: OpOpenNumbered},
-		{Op: OpKeepAlive, Session: "session", Age: 4},
+		{Op: "keep_alive", Session: "session", Age: 4},
 		{Op: OpRenew},
 		{Op: OpClose},
 		{Op: OpAcquire, Wait: 5, Mode: queue.Shared, Permits: 6, Limit: 7, MaxQueue: 8, Delay: 9, Value: "value"},

@@ -19,7 +19,6 @@ const MethodService = "lock_service"
 const (
 	OpOpen         = "open" // only earlier releases send it, and the lock service refuses it
 	OpOpenNumbered = "open_numbered"
-	OpKeepAlive    = "keep_alive"
 	OpRenew        = "renew"
 	OpClose        = "close"
 	OpAcquire      = "acquire"

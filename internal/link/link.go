@@ -1,11 +1,8 @@
-// Package link defines the link, the connection between a client and a replica, and the hooks through which package
-// remote, a separate module, opens and serves links. The hooks are function variables that the root package sets. The
-// package is not part of the public API.
+// Package link defines the link, which is the connection between a client and a replica. It is not part of the public API.
 package link
 
 import (
 	"context"
-	"log/slog"
 )
 
 // A Stream carries frames between a client and a replica, whole and in order. At most one Send and one Receive may be
@@ -48,17 +45,6 @@ type Route struct {
 	Identity  *Identity // nil if the client is not resumable
 }
 
-// Connect creates a client, a *quorumlock.Node without a replica, and returns it once a replica has responded. options
-// is a *quorumlock.Options, whose settings for a replica or for the cluster are ignored.
-var Connect func(ctx context.Context, options any, r Route) (node any, err error)
-
-// Open is a shorthand for Connect with a Route that has only an Identity, which may be nil, and a Dial.
-var Open func(ctx context.Context, options any, id *Identity, dial Dial) (node any, err error)
-
-// Serve serves a client over s through the replica of node, a *quorumlock.Node, and returns the reason why the link
-// ended.
-var Serve func(ctx context.Context, node any, c *Caller, s Stream) error
-
 // A NoReplicaError is the error of a Dial that has reached an instance (Options.Discover) which hosts no replica, although
 // its cluster is running. Like a welcome, it tells the client which cluster the address leads to.
 type NoReplicaError struct {
@@ -67,15 +53,3 @@ type NoReplicaError struct {
 }
 
 func (e *NoReplicaError) Error() string { return "this instance hosts no replica: at most five do" }
-
-// CheckServing returns nil unless node, a *quorumlock.Node, is an instance of a running cluster that hosts no replica.
-var CheckServing func(node any) *NoReplicaError
-
-// CheckQuotas validates a []quorumlock.Quota.
-var CheckQuotas func(quotas any) error
-
-// Cluster returns the name of node's cluster.
-var Cluster func(node any) string
-
-// Logger returns node's logger, which never blocks.
-var Logger func(node any) *slog.Logger

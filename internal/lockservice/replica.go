@@ -39,12 +39,12 @@ func NewReplica(ls *local.State, tenants *tenant.Registry, reader protocol.Reade
 }
 
 // Hosting returns the lock service's API for one caller, whose sessions the cluster hosts (keeps on its behalf).
-func (r *Replica) Hosting(caller *link.Caller) link.NumberedHosting {
+func (r *Replica) Hosting(caller *link.Caller) Hosting {
 	return r.HostingForwarded(caller, 0)
 }
 
 // HostingForwarded is like Hosting, for a call that has already spent age at another instance.
-func (r *Replica) HostingForwarded(caller *link.Caller, age time.Duration) link.NumberedHosting {
+func (r *Replica) HostingForwarded(caller *link.Caller, age time.Duration) Hosting {
 	return router{handler{srv: r.service, caller: caller}, r, age}
 }
 
@@ -68,7 +68,7 @@ func (r *Replica) undoOpenLocked(g *serviceGroup, open *wire.Command) {
 	g.EnqueueUndoLocked(s.command(wire.Close, noLockName, noRequestSeq))
 }
 
-// A router implements link.NumberedHosting. It routes each call to the tier of its lock name. In its methods, secret is
+// A router implements Hosting. It routes each call to the tier of its lock name. In its methods, secret is
 // the secret ID of the caller's session, and a link.Claim is a lock name with the caller's number for the request, or 0
 // if the session is not numbered.
 type router struct {
@@ -77,12 +77,8 @@ type router struct {
 	age     time.Duration // see HostingForwarded
 }
 
-func (rt router) Acquire(ctx context.Context, secret, name string, wait time.Duration, options any) (link.Grant, error) {
-	return rt.AcquireClaim(ctx, secret, link.Claim{Name: name}, wait, options)
-}
-
-func (rt router) AcquireClaim(ctx context.Context, secret string, c link.Claim, wait time.Duration, options any) (link.Grant, error) {
-	ac, err := rt.newAcquire(ctx, secret, c, wait, options.([]session.AcquireOption))
+func (rt router) AcquireClaim(ctx context.Context, secret string, c link.Claim, wait time.Duration, options []session.AcquireOption) (link.Grant, error) {
+	ac, err := rt.newAcquire(ctx, secret, c, wait, options)
 	if err != nil {
 		return link.Grant{}, err
 	}
@@ -107,10 +103,6 @@ func (rt router) acquireInTier(ctx context.Context, secret string, holdsOnly boo
 		Op: wire.AcquireWithOptions, Lock: name, Number: ac.number, Wait: wait, Rejoin: holdsOnly,
 		Mode: o.Mode, Permits: o.Permits, Limit: o.Limit, MaxQueue: o.MaxQueue, Delay: o.Delay, Value: o.Value,
 	})
-}
-
-func (rt router) Release(ctx context.Context, secret, name string, token fencing.Token) error {
-	return rt.ReleaseClaim(ctx, secret, link.Claim{Name: name}, token)
 }
 
 func (rt router) ReleaseClaim(ctx context.Context, secret string, c link.Claim, token fencing.Token) error {
@@ -139,12 +131,12 @@ func (rt router) Close(ctx context.Context, secret string) error {
 // pageSize is the maximum number of locks that Page returns.
 const pageSize = 1000
 
-func (rt router) Page(ctx context.Context, prefix, after string) (any, error) {
+func (rt router) Page(ctx context.Context, prefix, after string) ([]locktype.LockInfo, error) {
 	return Page(ctx, rt.replica.reader, prefix, after)
 }
 
-// Page implements link.Hosting.Page with any reader.
-func Page(ctx context.Context, reader protocol.Reader, prefix, after string) (any, error) {
+// Page implements Hosting.Page with any reader.
+func Page(ctx context.Context, reader protocol.Reader, prefix, after string) ([]locktype.LockInfo, error) {
 	page := make([]locktype.LockInfo, 0, pageSize)
 	for l, err := range reader.ListAfter(ctx, prefix, after) {
 		if err != nil {

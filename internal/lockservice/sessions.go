@@ -261,15 +261,6 @@ func (h handler) findSession(ctx context.Context, secret string) (s serviceSessi
 
 var errUnknownSession = fmt.Errorf("%w, was closed or never opened: open a new one", errs.ErrSessionExpired)
 
-// KeepAlive is like Renew, but reports lost holds as an error in a numbered session too.
-func (h handler) KeepAlive(ctx context.Context, secret string) (time.Duration, error) {
-	lease, lost, err := h.Renew(ctx, secret)
-	if len(lost) > 0 {
-		return 0, errReleasedByForce(lost)
-	}
-	return lease, err
-}
-
 // Renew renews a session. It returns the new lease, and the lost holds: those that an operator has released by force.
 // In an unnumbered session, it reports lost holds as an error instead.
 func (h handler) Renew(ctx context.Context, secret string) (time.Duration, []link.Claim, error) {

@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -83,11 +84,6 @@ func (c *Client) addStats(s *locktype.Stats) {
 
 // noLockService stands in for the lock service, which serves clients in other languages. It rejects every call, since
 // only a replica can provide that service.
-//
-// It implements link.NumberedHosting, the interface of that service, in which the replica hosts sessions for its
-// callers. OpenNumbered opens a session whose caller numbers each claim (lock request). Renew, AcquireClaim and
-// ReleaseClaim are the variants of KeepAlive, Acquire and Release that support such sessions. Page lists locks, one
-// page at a time.
 type noLockService struct{ err error }
 
 func (s noLockService) Open(context.Context, string, time.Duration) (string, time.Duration, error) {
@@ -98,24 +94,12 @@ func (s noLockService) OpenNumbered(context.Context, string, time.Duration) (str
 	return "", 0, s.err
 }
 
-func (s noLockService) KeepAlive(context.Context, string) (time.Duration, error) {
-	return 0, s.err
-}
-
 func (s noLockService) Renew(context.Context, string) (time.Duration, []link.Claim, error) {
 	return 0, nil, s.err
 }
 
-func (s noLockService) Acquire(context.Context, string, string, time.Duration, any) (link.Grant, error) {
+func (s noLockService) AcquireClaim(context.Context, string, link.Claim, time.Duration, []session.AcquireOption) (link.Grant, error) {
 	return link.Grant{}, s.err
-}
-
-func (s noLockService) AcquireClaim(context.Context, string, link.Claim, time.Duration, any) (link.Grant, error) {
-	return link.Grant{}, s.err
-}
-
-func (s noLockService) Release(context.Context, string, string, fencing.Token) error {
-	return s.err
 }
 
 func (s noLockService) ReleaseClaim(context.Context, string, link.Claim, fencing.Token) error {
@@ -124,6 +108,6 @@ func (s noLockService) ReleaseClaim(context.Context, string, link.Claim, fencing
 
 func (s noLockService) Close(context.Context, string) error { return s.err }
 
-func (s noLockService) Page(context.Context, string, string) (any, error) {
+func (s noLockService) Page(context.Context, string, string) ([]locktype.LockInfo, error) {
 	return nil, s.err
 }

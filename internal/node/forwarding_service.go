@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/locktype"
 )
 
 // A forwardingService is the lock service of an instance without a replica. It passes each lease on unchanged.
@@ -29,11 +30,6 @@ func (s forwardingService) OpenNumbered(ctx context.Context, owner string, ttl t
 	return r.Session, r.Lease, err
 }
 
-func (s forwardingService) KeepAlive(ctx context.Context, id string) (time.Duration, error) {
-	r, err := s.forward(ctx, forward.RetryHedged, forward.ServiceRequest{Op: forward.OpKeepAlive, Session: id})
-	return r.Lease, err
-}
-
 func (s forwardingService) Renew(ctx context.Context, id string) (time.Duration, []link.Claim, error) {
 	r, err := s.forward(ctx, forward.RetryHedged, forward.ServiceRequest{Op: forward.OpRenew, Session: id})
 	return r.Lease, r.Lost, err
@@ -44,12 +40,8 @@ func (s forwardingService) Close(ctx context.Context, id string) error {
 	return err
 }
 
-func (s forwardingService) Acquire(ctx context.Context, id, name string, wait time.Duration, options any) (link.Grant, error) {
-	return s.AcquireClaim(ctx, id, link.Claim{Name: name}, wait, options)
-}
-
-func (s forwardingService) AcquireClaim(ctx context.Context, id string, c link.Claim, wait time.Duration, options any) (link.Grant, error) {
-	args, err := s.node.manager.CheckAcquire(ctx, []string{c.Name}, options.([]session.AcquireOption))
+func (s forwardingService) AcquireClaim(ctx context.Context, id string, c link.Claim, wait time.Duration, options []session.AcquireOption) (link.Grant, error) {
+	args, err := s.node.manager.CheckAcquire(ctx, []string{c.Name}, options)
 	if err != nil {
 		return link.Grant{}, err
 	}
@@ -61,10 +53,6 @@ func (s forwardingService) AcquireClaim(ctx context.Context, id string, c link.C
 	return r.Grant, err
 }
 
-func (s forwardingService) Release(ctx context.Context, id, name string, token fencing.Token) error {
-	return s.ReleaseClaim(ctx, id, link.Claim{Name: name}, token)
-}
-
 func (s forwardingService) ReleaseClaim(ctx context.Context, id string, c link.Claim, token fencing.Token) error {
 	if err := check.ContextAndName(ctx, c.Name); err != nil {
 		return err
@@ -74,7 +62,7 @@ func (s forwardingService) ReleaseClaim(ctx context.Context, id string, c link.C
 }
 
 // Page reads through the instance's own client, as Describe and Watch do.
-func (s forwardingService) Page(ctx context.Context, prefix, after string) (any, error) {
+func (s forwardingService) Page(ctx context.Context, prefix, after string) ([]locktype.LockInfo, error) {
 	return lockservice.Page(ctx, s.node.reader, prefix, after)
 }
 

@@ -7,7 +7,10 @@ import (
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/locktype"
 )
 
 // errLeaseWithheld matches ErrNoQuorum, which makes a remote caller try another address.
@@ -17,7 +20,7 @@ var errLeaseWithheld = fmt.Errorf("%w: the replica was paused, isolated or stopp
 // the replica may no longer serve when the call ends. A lease includes the time that its call took, so it could outlast
 // the grace period of a cluster that has replaced this one.
 type guardedService struct {
-	service  link.NumberedHosting // not embedded, so that a new method cannot bypass the guard
+	service  lockservice.Hosting // not embedded, so that a new method cannot bypass the guard
 	mayServe func() bool
 }
 
@@ -41,21 +44,13 @@ func (s guardedService) OpenNumbered(ctx context.Context, owner string, ttl time
 	return id, lease, err
 }
 
-func (s guardedService) KeepAlive(ctx context.Context, id string) (time.Duration, error) {
-	return s.guard(s.service.KeepAlive(ctx, id))
-}
-
 func (s guardedService) Renew(ctx context.Context, id string) (time.Duration, []link.Claim, error) {
 	lease, lost, err := s.service.Renew(ctx, id)
 	lease, err = s.guard(lease, err)
 	return lease, lost, err
 }
 
-func (s guardedService) Acquire(ctx context.Context, id, name string, wait time.Duration, options any) (link.Grant, error) {
-	return s.AcquireClaim(ctx, id, link.Claim{Name: name}, wait, options)
-}
-
-func (s guardedService) AcquireClaim(ctx context.Context, id string, c link.Claim, wait time.Duration, options any) (link.Grant, error) {
+func (s guardedService) AcquireClaim(ctx context.Context, id string, c link.Claim, wait time.Duration, options []session.AcquireOption) (link.Grant, error) {
 	grant, err := s.service.AcquireClaim(ctx, id, c, wait, options)
 	if _, err := s.guard(grant.Lease, err); err != nil {
 		return link.Grant{Waiting: grant.Waiting}, err
@@ -69,14 +64,10 @@ func (s guardedService) Close(ctx context.Context, id string) error {
 	return s.service.Close(ctx, id)
 }
 
-func (s guardedService) Release(ctx context.Context, id, name string, token fencing.Token) error {
-	return s.service.Release(ctx, id, name, token)
-}
-
 func (s guardedService) ReleaseClaim(ctx context.Context, id string, c link.Claim, token fencing.Token) error {
 	return s.service.ReleaseClaim(ctx, id, c, token)
 }
 
-func (s guardedService) Page(ctx context.Context, prefix, after string) (any, error) {
+func (s guardedService) Page(ctx context.Context, prefix, after string) ([]locktype.LockInfo, error) {
 	return s.service.Page(ctx, prefix, after)
 }

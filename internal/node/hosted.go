@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/forward"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/locktype"
@@ -67,7 +68,7 @@ func (h *hostedReplica) forwardedService() forward.LockService {
 	return forward.LockService{
 		WithQuorum: h.Monitor.WithQuorum,
 		Err:        h.Err,
-		Hosting: func(caller *link.Caller, age time.Duration) link.NumberedHosting {
+		Hosting: func(caller *link.Caller, age time.Duration) lockservice.Hosting {
 			return guardedService{h.Service.HostingForwarded(caller, age), h.mayServe}
 		},
 		ErrWithheld: errLeaseWithheld,

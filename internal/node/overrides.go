@@ -36,6 +36,11 @@ type Warned struct {
 	ClusterOfOne bool
 }
 
-// OverridesOf returns the unexported Overrides field of a *quorumlock.Options. The root package assigns this variable,
-// because this package cannot import the root.
-var OverridesOf func(options any) *Overrides
+// An OptionsAccess reaches the unexported parts of quorumlock.Options, which this package cannot import.
+type OptionsAccess[Options any] struct {
+	Overrides    func(*Options) *Overrides
+	ClientConfig func(Options) Config // with the defaults filled in
+}
+
+// RootOptions is the OptionsAccess[quorumlock.Options]. The root sets it, and only package door reads it.
+var RootOptions any

@@ -2,6 +2,7 @@ package node
 
 import (
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
@@ -13,6 +14,6 @@ func ProbeHasHostedRoute(n *Node, clusterID string) bool {
 }
 
 // ProbeForwardingService returns the lock service that the instance n offers while it hosts no replica.
-func ProbeForwardingService(n *Node, caller *link.Caller) link.NumberedHosting {
+func ProbeForwardingService(n *Node, caller *link.Caller) lockservice.Hosting {
 	return forwardingService{n, caller}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
@@ -26,13 +27,11 @@ func TestResumeAfterACrash(t *testing.T) {
 		connect := func(ctx context.Context) (*quorumlock.Node, error) { // remote.Connect without sockets
 			o := quorumlock.Options{SessionTTL: ttl}
 			probe.Install(&o, &lab.Hardware{Clock: lab.NewClock().Now})
-			n, err := link.Open(ctx, &o, &link.Identity{Secret: secret[:]}, func(context.Context) (link.Stream, error) {
+			return door.Connect(ctx, o, link.Route{Identity: &link.Identity{Secret: secret[:]}, Dial: func(context.Context) (link.Stream, error) {
 				client, server := link.Pipe()
-				go func() { _ = link.Serve(t.Context(), replica, &link.Caller{MaxClients: 10}, server) }()
+				go func() { _ = door.Core(replica).Serve(t.Context(), &link.Caller{MaxClients: 10}, server) }()
 				return client, nil
-			})
-			node, _ := n.(*quorumlock.Node)
-			return node, err
+			}})
 		}
 		crashed, err := connect(t.Context())
 		require.NoError(t, err)

@@ -14,7 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/election"
-	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
@@ -149,7 +149,7 @@ func TestDeadlyKeyIsALabel(t *testing.T) {
 			s, registry := newServer(t), client.NewPedanticRegistry()
 			client.WrapRegistererWith(constant, registry).MustRegister(metrics.New(n))
 			for _, deadly := range []string{"", key, "", "other"} {
-				(*node.Node)(n).SpreadStats().Update("tenant/", func(stats *quorumlock.SpreadStats) { stats.DeadlyKey = deadly })
+				door.Core(n).SpreadStats().Update("tenant/", func(stats *quorumlock.SpreadStats) { stats.DeadlyKey = deadly })
 				s.scrape(t, job, map[string]client.Gatherer{instance(1): registry}, func() {})
 			}
 			const selector = `quorumlock_spread_deadly_key{name="tenant/"}`

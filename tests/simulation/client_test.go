@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
@@ -122,14 +123,14 @@ func (w *world) connect(l *life, patience time.Duration) error {
 			return nil
 		}}
 	}
-	node, err := link.Connect(ctx, &o, route)
+	node, err := door.Connect(ctx, o, route)
 	if err != nil {
 		w.endLife(l, byClose)
 		w.note(func() { l.Gone = w.now() })
 		l.stop()
 		return err
 	}
-	l.node = node.(*quorumlock.Node)
+	l.node = node
 	return nil
 }
 

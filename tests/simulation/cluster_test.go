@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
+	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -292,14 +294,14 @@ func (w *world) stopAlien() {
 }
 
 // nodeAt returns the node that listens at an address, or nil.
-func (w *world) nodeAt(address uint64) any {
+func (w *world) nodeAt(address uint64) lab.Server {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if address == alienAddress {
-		return w.alien.nodes[0]
+		return door.Core(w.alien.nodes[0])
 	}
 	if l := w.addresses[address]; l != nil && l.Gone == 0 {
-		return l.node
+		return door.Core(l.node)
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
@@ -33,10 +34,10 @@ func (w *fleet) runRemoteClient(p *process) {
 	}
 	for !w.over() {
 		ctx, cancel := context.WithTimeout(w.ctx, w.TTL)
-		node, err := link.Connect(ctx, &o, route)
+		node, err := door.Connect(ctx, o, route)
 		cancel()
 		if err == nil {
-			w.note(func() { l.node, p.life = node.(*quorumlock.Node), l })
+			w.note(func() { l.node, p.life = node, l })
 			w.startProgram(l)
 			return
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 )
@@ -20,7 +21,7 @@ func (c *Claims) Abandon(planned time.Time, err error) {
 
 // Abandon is like Claims.Abandon, for a caller that does not know the planned time.
 func (s *Singleton) Abandon(err error) {
-	n := (*node.Node)(s.node)
+	n := door.Core(s.node)
 	abandon(n, s.job, time.Time{}, err)
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/node"
 )
 
@@ -44,7 +45,7 @@ type openRuns struct {
 func NewClaims(r Register, job string, timeout time.Duration) *Claims {
 	c := &Claims{Lateness: timeout, store: r, job: job, timeout: timeout, sem: make(chan struct{}, 1), openRuns: new(openRuns)}
 	if n, ok := r.(*quorumlock.Node); ok {
-		c.node = (*node.Node)(n)
+		c.node = door.Core(n)
 		c.store = c.node // the public ClaimTime hides node.ErrSkipped
 	}
 	c.sem <- struct{}{}

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -265,7 +265,7 @@ func TestBriefLackOfALeaderIsNoOutage(t *testing.T) {
 				require.NoError(t, c.Ready(simtest.Soon(t)))
 				simtest.Elapse(time.Minute)
 				s.Cut(3, 4, 5)
-				m := (*node.Node)(c).SessionManager()
+				m := door.Core(c).SessionManager()
 				m.Mu.Lock()
 				for _, g := range m.Groups() { // the simulated log announces no election
 					_, term := g.LeaderLocked()

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/server"
@@ -50,7 +51,7 @@ func identityIn(n *quorumlock.Node) (id wire.ClusterIdentity) {
 }
 
 func clusterRefIn(n *quorumlock.Node) protocol.ClusterRef {
-	return protocol.ClusterRef{Name: link.Cluster(n), ID: fmt.Sprintf("%x", identityIn(n).ID)}
+	return protocol.ClusterRef{Name: door.Core(n).ClusterName(), ID: fmt.Sprintf("%x", identityIn(n).ID)}
 }
 
 // tapped is a client's end of a link that tells of what it says.

@@ -82,7 +82,7 @@ func TestTimeOfAClientSpoilsNoRead(t *testing.T) {
 // The calls of a hosted session may come from several hosts, as they do through several proxies.
 func TestHostedSessionIsOneInASlot(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		ctx, from := simtest.Soon(t), func(host string) link.Hosting {
+		ctx, from := simtest.Soon(t), func(host string) simtest.Caller {
 			return simtest.ServiceCaller(l.Nodes[1], &link.Caller{Host: host, MaxClients: 10})
 		}
 		id, _, err := from("a").Open(ctx, "worker.py", 10*time.Second)

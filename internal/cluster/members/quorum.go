@@ -113,7 +113,7 @@ func (m *Monitor) QuorumContext() context.Context {
 	return quorum
 }
 
-// WithQuorum implements link.WithQuorum. It derives a context that is also canceled when the quorum is lost.
+// WithQuorum derives a context that is also canceled when the quorum is lost.
 func (m *Monitor) WithQuorum(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	quorum := m.QuorumContext()

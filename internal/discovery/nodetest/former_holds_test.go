@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -163,7 +163,7 @@ func TestFoundingKeepsTheGuaranteesOfAStoppedNode(t *testing.T) {
 		holdFor(holder, time.Hour, "lease")
 		holder.Hold("delay", quorumlock.LockDelay(time.Hour))
 		old := rival.Hold("old cluster")
-		(*node.Node)(holder.Node).SessionManager().Fail(quorumlock.ErrClosed)
+		door.Core(holder.Node).SessionManager().Fail(quorumlock.ErrClosed)
 		d.Kill(d.Except(holder, rival)...)
 		requireLostWithin(t, time.Minute, old)
 		time.Sleep(stopTime)

@@ -11,13 +11,13 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
-	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 func diagnose(in *testcluster.Node) health.Report {
-	_, r := (*node.Node)(in.Node).Diagnose()
+	_, r := door.Core(in.Node).Diagnose()
 	return r
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
@@ -239,7 +240,7 @@ func TestRemoteClientFindsTheVotersAmongManyInstances(t *testing.T) {
 func TestCallAtACutOffVoterIsCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := testcluster.New(t, testcluster.Discover(3)).Up()
-		ctx, cancel := link.WithQuorum(testenv.Within(t, 10*time.Second), d.Running()[1].Node)
+		ctx, cancel := door.Core(d.Running()[1].Node).WithQuorum(testenv.Within(t, 10*time.Second))
 		defer cancel()
 		require.NoError(t, ctx.Err())
 		d.Partition(d.Running()[1])

@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -165,7 +165,7 @@ func TestAWrongSecretStopsTheRollout(t *testing.T) {
 					})
 					require.Contains(t, old[leader].Warnings(), c.oldSays)
 					for _, n := range d.Except(wrong) {
-						if _, report := (*node.Node)(n.Node).Diagnose(); name == "Peers" {
+						if _, report := door.Core(n.Node).Diagnose(); name == "Peers" {
 							require.Contains(t, report.NextStep(), "Do not restart or update a reachable voter now. Give all processes the same")
 						}
 					}

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/session"
@@ -170,6 +171,6 @@ func TestLegacyTokensWaitForTheirLevel(t *testing.T) {
 
 // tryStrict tries to acquire any name in the strict tier, as a version without the fast tier does.
 func tryStrict(ctx context.Context, s *quorumlock.Session, name string, options ...quorumlock.AcquireOption) (*quorumlock.Hold, error) {
-	h, _, err := (*session.Session)(s).AcquireInGroup(ctx, session.AcquireArgs{Name: name, Options: session.OptionsOf(options)}, false)
+	h, _, err := door.Session(s).AcquireInGroup(ctx, session.AcquireArgs{Name: name, Options: session.OptionsOf(options)}, false)
 	return (*quorumlock.Hold)(h), err
 }

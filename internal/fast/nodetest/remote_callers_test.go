@@ -224,7 +224,7 @@ func TestListsOfBothTiers(t *testing.T) {
 		page, err := simtest.ServiceCaller(l.Nodes[2], &link.Caller{MaxClients: 1000}).Page(ctx, "", "fast/a")
 		require.NoError(t, err)
 		seen = nil
-		for _, info := range page.([]quorumlock.LockInfo) {
+		for _, info := range page {
 			seen = append(seen, info.Name)
 		}
 		require.Equal(t, names[1:], seen)
@@ -234,7 +234,7 @@ func TestListsOfBothTiers(t *testing.T) {
 // Each call of a hosted session goes to another replica, and its lease is no longer than the owner of the slot can promise.
 func TestFastTierOfHostedSessions(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		ctx, at := simtest.Soon(t), func(id uint64) link.Hosting {
+		ctx, at := simtest.Soon(t), func(id uint64) simtest.Caller {
 			return simtest.ServiceCaller(l.Nodes[id], &link.Caller{MaxClients: 1000})
 		}
 		id, _, err := at(1).Open(ctx, "worker.py", time.Minute)
@@ -274,7 +274,7 @@ func TestFastTierOfHostedSessions(t *testing.T) {
 		require.NoError(t, at(1).Close(ctx, other))
 		_, err = at(2).Acquire(ctx, id, "fast/job", 0, simtest.Plain)
 		require.NoError(t, err)
-		_, err = at(2).KeepAlive(ctx, other) // from then on, this replica has seen the end of the session
+		_, _, err = at(2).Renew(ctx, other) // from then on, this replica has seen the end of the session
 		require.ErrorIs(t, err, quorumlock.ErrSessionExpired)
 		_, err = at(2).Acquire(ctx, other, "fast/job", 0, simtest.Plain)
 		require.ErrorIs(t, err, quorumlock.ErrSessionExpired)

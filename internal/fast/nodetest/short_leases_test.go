@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
@@ -48,7 +49,7 @@ func newDistantSlot(t *testing.T) distantSlot {
 // holdByLockService keeps a fast lock until stop ends. It renews the lock after half of each lease, as the manual says.
 func (d distantSlot) holdByLockService(stop context.Context, name string) {
 	t, ctx := d.t, d.t.Context()
-	service := link.HostNumbered(d.relay.Node, &link.Caller{MaxClients: 1000})
+	service := door.Core(d.relay.Node).LockService(&link.Caller{MaxClients: 1000})
 	id, _, err := service.OpenNumbered(ctx, name, time.Minute)
 	if !assert.NoError(t, err) {
 		return
@@ -103,7 +104,7 @@ func TestLeasesOutlastAShutdownOverLongRoundTrips(t *testing.T) {
 func TestShutdownLetsTheLockServiceRenewShortLeases(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		simtest.Elapse(electionTimeout)
-		service := link.HostNumbered(x.nodes[1], &link.Caller{MaxClients: 1})
+		service := door.Core(x.nodes[1]).LockService(&link.Caller{MaxClients: 1})
 		id, _, err := service.OpenNumbered(x.ctx, "caller", time.Minute)
 		require.NoError(t, err)
 		renew := func() time.Duration {

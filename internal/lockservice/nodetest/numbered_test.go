@@ -131,8 +131,6 @@ func TestNumberedHolderIsToldOfAForcedRelease(t *testing.T) {
 			require.GreaterOrEqual(t, lease, sessions.Trust(simtest.ServiceTTL))
 			require.Equal(t, []link.Claim{{Name: "forced", Number: 2}}, lost)
 		}
-		_, err := s.At(2).KeepAlive(s.Ctx, id)
-		require.ErrorIs(t, err, quorumlock.ErrNotHeld, "through a handler that cannot name the loss")
 		require.ErrorIs(t, s.At(3).ReleaseClaim(s.Ctx, id, link.Claim{Name: "forced", Number: 2}, g.Token), quorumlock.ErrNotHeld)
 		_, lost, err := s.At(5).Renew(s.Ctx, id)
 		require.NoError(t, err)

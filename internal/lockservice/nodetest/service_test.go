@@ -18,7 +18,7 @@ import (
 // Each call goes to another replica, and finds what the others left.
 func TestHostedSessionGoesOnAnywhere(t *testing.T) {
 	for _, groups := range []int{1, 3} {
-		simtest.RunHosting(t, groups, func(t *testing.T, s *simtest.Sim, at func(uint64) link.Hosting) {
+		simtest.RunHosting(t, groups, func(t *testing.T, s *simtest.Sim, at func(uint64) simtest.Caller) {
 			ctx := simtest.Soon(t)
 			id, lease, err := at(1).Open(ctx, "worker.py", 10*time.Second)
 			require.NoError(t, err)
@@ -45,10 +45,10 @@ func TestHostedSessionGoesOnAnywhere(t *testing.T) {
 
 			for range 10 { // for longer than the TTL
 				simtest.Elapse(2 * time.Second)
-				lease, err = at(2).KeepAlive(ctx, id)
+				lease, _, err = at(2).Renew(ctx, id)
 				require.NoError(t, err)
 				require.GreaterOrEqual(t, lease, sessions.Trust(10*time.Second))
-				_, err = at(3).KeepAlive(ctx, other)
+				_, _, err = at(3).Renew(ctx, other)
 				require.NoError(t, err)
 			}
 			require.ErrorIs(t, at(1).Release(ctx, id, "a", g.Token+1), quorumlock.ErrNotHeld)
@@ -61,10 +61,10 @@ func TestHostedSessionGoesOnAnywhere(t *testing.T) {
 				_, err = at(2).Acquire(ctx, other, "a", 0, simtest.Plain)
 				require.ErrorIs(t, err, quorumlock.ErrSessionExpired)
 			}
-			_, err = at(1).KeepAlive(ctx, "nobody's")
+			_, _, err = at(1).Renew(ctx, "nobody's")
 			require.ErrorIs(t, err, quorumlock.ErrSessionExpired)
 			simtest.Elapse(10 * time.Second) // it expires
-			_, err = at(4).KeepAlive(ctx, id)
+			_, _, err = at(4).Renew(ctx, id)
 			require.ErrorIs(t, err, quorumlock.ErrSessionExpired)
 		})
 	}
@@ -72,7 +72,7 @@ func TestHostedSessionGoesOnAnywhere(t *testing.T) {
 
 // A wait keeps its place when the replica that serves it dies and the call is repeated, and ends if it is not.
 func TestHostedWaitOutlivesItsReplica(t *testing.T) {
-	simtest.RunHosting(t, 1, func(t *testing.T, s *simtest.Sim, at func(uint64) link.Hosting) {
+	simtest.RunHosting(t, 1, func(t *testing.T, s *simtest.Sim, at func(uint64) simtest.Caller) {
 		ctx := simtest.Soon(t)
 		open := func() string {
 			id, _, err := at(1).Open(ctx, "", 10*time.Second)
@@ -110,11 +110,11 @@ func TestHostedWaitOutlivesItsReplica(t *testing.T) {
 		for range 6 {
 			simtest.Elapse(2 * time.Second)
 			for _, id := range []string{holder, gone} {
-				_, err = at(3).KeepAlive(ctx, id)
+				_, _, err = at(3).Renew(ctx, id)
 				require.NoError(t, err)
 			}
 		}
-		info, err := at(3).(simtest.HostingAt).Node.Describe(ctx, "a")
+		info, err := at(3).Node.Describe(ctx, "a")
 		require.NoError(t, err)
 		require.Len(t, info.Waiters, 2, "one was not repeated")
 		require.NoError(t, at(3).Release(ctx, holder, "a", h.Token))
@@ -127,7 +127,7 @@ func TestHostedWaitOutlivesItsReplica(t *testing.T) {
 
 // A caller that hangs up and releases its claim leaves nothing, wherever its call was.
 func TestHostedCallerThatGivesUpLeavesNothing(t *testing.T) {
-	simtest.RunHosting(t, 1, func(t *testing.T, s *simtest.Sim, at func(uint64) link.Hosting) {
+	simtest.RunHosting(t, 1, func(t *testing.T, s *simtest.Sim, at func(uint64) simtest.Caller) {
 		ctx := simtest.Soon(t)
 		id, _, err := at(1).Open(ctx, "", 10*time.Second)
 		require.NoError(t, err)
@@ -140,11 +140,11 @@ func TestHostedCallerThatGivesUpLeavesNothing(t *testing.T) {
 				require.NoError(t, released)
 			}
 			simtest.Elapse(200 * time.Millisecond)
-			info, err := at(2).(simtest.HostingAt).Node.Describe(ctx, "a")
+			info, err := at(2).Node.Describe(ctx, "a")
 			require.NoError(t, err)
 			require.Empty(t, info.Holders, "after %d ms", after)
 			if after%20 == 0 {
-				_, err = at(1).KeepAlive(ctx, id)
+				_, _, err = at(1).Renew(ctx, id)
 				require.NoError(t, err)
 			}
 		}
@@ -153,7 +153,7 @@ func TestHostedCallerThatGivesUpLeavesNothing(t *testing.T) {
 
 // The lease of a caller that has waited counts from before it asked, and is over before anybody else has the lock.
 func TestHostedLeaseEndsBeforeTheNextGrant(t *testing.T) {
-	simtest.RunHosting(t, 1, func(t *testing.T, s *simtest.Sim, at func(uint64) link.Hosting) {
+	simtest.RunHosting(t, 1, func(t *testing.T, s *simtest.Sim, at func(uint64) simtest.Caller) {
 		ctx := simtest.Soon(t)
 		const ttl = 10 * time.Second
 		open := func() string {
@@ -190,9 +190,9 @@ func TestHostedLeaseEndsBeforeTheNextGrant(t *testing.T) {
 // With several groups, each lease counts for all that the caller holds: also that of a lock in another group, and that of a
 // call that has waited for long.
 func TestHostedLeaseIsOfAllGroups(t *testing.T) {
-	simtest.RunHosting(t, 3, func(t *testing.T, _ *simtest.Sim, at func(uint64) link.Hosting) {
+	simtest.RunHosting(t, 3, func(t *testing.T, _ *simtest.Sim, at func(uint64) simtest.Caller) {
 		ctx := simtest.Soon(t)
-		n := at(1).(simtest.HostingAt).Node
+		n := at(1).Node
 		names := []string{simtest.NameIn(n, 0, "a"), simtest.NameIn(n, 1, "b"), simtest.NameIn(n, 2, "c")}
 		own, _, err := at(1).Open(ctx, "", 10*time.Second)
 		require.NoError(t, err)
@@ -206,14 +206,14 @@ func TestHostedLeaseIsOfAllGroups(t *testing.T) {
 		go func() {
 			for range 10 {
 				simtest.Elapse(2 * time.Second)
-				_, _ = at(2).KeepAlive(ctx, other)
+				_, _, _ = at(2).Renew(ctx, other)
 			}
 			released <- at(2).Release(ctx, other, names[1], busy.Token)
 		}()
 		_, err = at(3).Acquire(ctx, own, names[1], time.Minute, simtest.Plain)
 		require.NoError(t, <-released)
 		require.NoError(t, err)
-		_, err = at(4).KeepAlive(ctx, own)
+		_, _, err = at(4).Renew(ctx, own)
 		require.NoError(t, err, "the session was renewed while the call waited")
 
 		simtest.Elapse(2400 * time.Millisecond) // not yet a quarter of the TTL
@@ -229,7 +229,7 @@ func TestHostedLeaseIsOfAllGroups(t *testing.T) {
 
 // A session whose caller did not wait for it is not left open, in no group.
 func TestHostedSessionThatNobodyWaitsForIsClosed(t *testing.T) {
-	simtest.RunHosting(t, 2, func(t *testing.T, s *simtest.Sim, at func(uint64) link.Hosting) {
+	simtest.RunHosting(t, 2, func(t *testing.T, s *simtest.Sim, at func(uint64) simtest.Caller) {
 		s.Alter(func() { s.Faults.Delay = 20 * time.Millisecond })
 		opened := 0
 		for after := range 80 {
@@ -243,7 +243,7 @@ func TestHostedSessionThatNobodyWaitsForIsClosed(t *testing.T) {
 		}
 		require.Less(t, opened, 80)
 		simtest.Elapse(time.Second)
-		n := at(1).(simtest.HostingAt).Node
+		n := at(1).Node
 		live, err := n.Sessions(simtest.Soon(t))
 		require.NoError(t, err)
 		require.Empty(t, live)

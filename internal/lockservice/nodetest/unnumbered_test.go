@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
@@ -20,7 +21,7 @@ const numberedOpen = `OpenSession with {"client":"worker","ttl_ms":10000,"number
 func requireNoNewClaim(s *simtest.Service, id, name string) {
 	s.T.Helper()
 	for replica := range s.Nodes { // one owns the slot of a fast name, and the others forward
-		_, err := s.At(replica).Acquire(s.Ctx, id, name, time.Minute, simtest.Plain)
+		_, err := s.At(replica).AcquireClaim(s.Ctx, id, link.Claim{Name: name}, time.Minute, simtest.Plain)
 		require.ErrorIs(s.T, err, quorumlock.ErrInvalid)
 		require.ErrorContains(s.T, err, numberedOpen)
 	}
@@ -45,12 +46,12 @@ func TestUnnumberedSessionKeepsItsLockButGetsNoOther(t *testing.T) {
 			simtest.Elapse(time.Second)
 			_, _, err := s.At(1+i%5).Renew(s.Ctx, id)
 			require.NoError(t, err)
-			g, err := s.At(1+i%5).Acquire(s.Ctx, id, name, time.Minute, simtest.Plain)
+			g, err := s.At(1+i%5).AcquireClaim(s.Ctx, id, link.Claim{Name: name}, time.Minute, simtest.Plain)
 			require.NoError(t, err)
 			require.Equal(t, token, g.Token)
 			require.Greater(t, g.Lease, time.Second)
 		}
-		require.NoError(t, s.At(2).Release(s.Ctx, id, name, 0))
+		require.NoError(t, s.At(2).ReleaseClaim(s.Ctx, id, link.Claim{Name: name}, 0))
 		requireNoNewClaim(s, id, name) // so there is no later hold that a copy of the Release could end
 		require.Empty(t, s.Claims(name))
 		require.NoError(t, s.At(3).Close(s.Ctx, id))
@@ -65,13 +66,13 @@ func TestUnnumberedRepeatReportsAGrantAndEndsAWait(t *testing.T) {
 			s.Pause(2, true)
 			ctx, hangUp := context.WithTimeout(lockservice.ProbeAsEarlierRelease(s.Ctx), 100*time.Millisecond)
 			defer hangUp()
-			_, err := s.At(2).Acquire(ctx, id, "job", time.Minute, simtest.Plain)
+			_, err := s.At(2).AcquireClaim(ctx, id, link.Claim{Name: "job"}, time.Minute, simtest.Plain)
 			require.ErrorIs(s.T, err, context.DeadlineExceeded)
 			require.Equal(s.T, []string{"owner-1", "worker"}, s.Claims("job"))
 			if granted {
 				require.NoError(s.T, h.Release(s.Ctx))
 			}
-			g, err := s.At(3).Acquire(s.Ctx, id, "job", time.Minute, simtest.Plain)
+			g, err := s.At(3).AcquireClaim(s.Ctx, id, link.Claim{Name: "job"}, time.Minute, simtest.Plain)
 			if granted {
 				require.NoError(s.T, err)
 				require.Greater(s.T, g.Token, h.Token())
@@ -93,13 +94,13 @@ func TestUnnumberedRepeatThatHangsUpProlongsNoWait(t *testing.T) {
 			time.AfterFunc(200*time.Millisecond, func() { s.Pause(replica, false) })
 			ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 			defer cancel()
-			_, err := s.At(replica).Acquire(ctx, id, "job", time.Minute, simtest.Plain)
+			_, err := s.At(replica).AcquireClaim(ctx, id, link.Claim{Name: "job"}, time.Minute, simtest.Plain)
 			require.Error(s.T, err)
 		}
 		keepAlive := func(seconds int) {
 			for range seconds {
 				simtest.Elapse(time.Second)
-				_, err := s.At(1).KeepAlive(s.Ctx, id)
+				_, _, err := s.At(1).Renew(s.Ctx, id)
 				require.NoError(s.T, err)
 			}
 		}
@@ -139,9 +140,9 @@ func TestUnnumberedReleaseFixesItsHoldOnArrival(t *testing.T) {
 			}
 			s.Cut(2)
 			late := make(chan error)
-			go func() { late <- s.At(2).Release(s.Ctx, id, "job", token) }()
+			go func() { late <- s.At(2).ReleaseClaim(s.Ctx, id, link.Claim{Name: "job"}, token) }()
 			simtest.Elapse(time.Second)
-			require.NoError(s.T, s.At(1).Release(s.Ctx, id, "job", token))
+			require.NoError(s.T, s.At(1).ReleaseClaim(s.Ctx, id, link.Claim{Name: "job"}, token))
 			s.Grant(id, "job", 0, mode...)
 			s.Heal()
 			require.Error(s.T, <-late)
@@ -156,7 +157,7 @@ func TestUnnumberedReleaseOfACallerThatHasGoneIsNotBegun(t *testing.T) {
 		s.Grant(id, name, 0)
 		ctx, cancel := context.WithTimeout(s.Ctx, time.Millisecond) // the server reads the end of the connection
 		defer cancel()
-		require.Error(s.T, s.At(1).Release(ctx, id, name, 0))
+		require.Error(s.T, s.At(1).ReleaseClaim(ctx, id, link.Claim{Name: name}, 0))
 		simtest.Elapse(time.Second)
 		require.Equal(s.T, []string{"worker"}, s.Claims(name))
 	})
@@ -172,19 +173,19 @@ func TestUnnumberedHolderIsToldOfAForcedRelease(t *testing.T) {
 		g := s.Grant(id, "leader", 0)
 		s.Force("leader", g.Token)
 		told := func() {
-			_, err := s.At(2).KeepAlive(s.Ctx, id)
+			_, _, err := s.At(2).Renew(s.Ctx, id)
 			require.ErrorIs(t, err, quorumlock.ErrNotHeld)
 			require.ErrorContains(t, err, `"leader"`)
 			for _, name := range kept { // its lease would speak for the lost lock too
-				_, err = s.At(3).Acquire(s.Ctx, id, name, 0, simtest.Plain)
+				_, err = s.At(3).AcquireClaim(s.Ctx, id, link.Claim{Name: name}, 0, simtest.Plain)
 				require.ErrorIs(t, err, quorumlock.ErrNotHeld)
 			}
 		}
 		told()
-		require.ErrorIs(t, s.At(4).Release(s.Ctx, id, "leader", g.Token-1), quorumlock.ErrNotHeld) // a late copy, of an earlier hold
+		require.ErrorIs(t, s.At(4).ReleaseClaim(s.Ctx, id, link.Claim{Name: "leader"}, g.Token-1), quorumlock.ErrNotHeld) // a late copy, of an earlier hold
 		told()
-		require.ErrorIs(t, s.At(4).Release(s.Ctx, id, "leader", g.Token), quorumlock.ErrNotHeld)
-		_, err := s.At(2).KeepAlive(s.Ctx, id)
+		require.ErrorIs(t, s.At(4).ReleaseClaim(s.Ctx, id, link.Claim{Name: "leader"}, g.Token), quorumlock.ErrNotHeld)
+		_, _, err := s.At(2).Renew(s.Ctx, id)
 		require.NoError(t, err)
 	})
 }

@@ -52,8 +52,8 @@ func TestUnnumberedHoldsOutlastAnUpgrade(t *testing.T) {
 		atLevel8(t, func(s *simtest.Service, upgrade func()) {
 			id := s.Session("worker", false)
 			token := s.Grant(id, name, 0).Token
-			for _, step := range []func(){upgrade, func() { require.NoError(s.T, s.At(3).Release(s.Ctx, id, name, token)) }} {
-				g, err := s.At(2).Acquire(s.Ctx, id, name, 0, simtest.Plain)
+			for _, step := range []func(){upgrade, func() { require.NoError(s.T, s.At(3).ReleaseClaim(s.Ctx, id, link.Claim{Name: name}, token)) }} {
+				g, err := s.At(2).AcquireClaim(s.Ctx, id, link.Claim{Name: name}, 0, simtest.Plain)
 				require.NoError(s.T, err)
 				require.Equal(s.T, token, g.Token)
 				step()

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
@@ -14,15 +15,12 @@ import (
 func TestClientRefusesWhatOnlyAReplicaCanDo(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		c, ctx := client(), simtest.Soon(t)
-		h, claim := link.HostNumbered(c, &link.Caller{MaxClients: 1}), link.Claim{Name: "job", Number: 1}
+		h, claim := door.Core(c).LockService(&link.Caller{MaxClients: 1}), link.Claim{Name: "job", Number: 1}
 		got := make(map[string]error)
 		_, _, got["Open"] = h.Open(ctx, "worker", 0)
 		_, _, got["OpenNumbered"] = h.OpenNumbered(ctx, "worker", 0)
-		_, got["KeepAlive"] = h.KeepAlive(ctx, "id")
 		_, _, got["Renew"] = h.Renew(ctx, "id")
-		_, got["Acquire"] = h.Acquire(ctx, "id", "job", 0, simtest.Plain)
 		_, got["AcquireClaim"] = h.AcquireClaim(ctx, "id", claim, 0, simtest.Plain)
-		got["Release"] = h.Release(ctx, "id", "job", 1)
 		got["ReleaseClaim"] = h.ReleaseClaim(ctx, "id", claim, 1)
 		got["Close"] = h.Close(ctx, "id")
 		_, got["Page"] = h.Page(ctx, "", "")

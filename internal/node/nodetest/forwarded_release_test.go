@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -22,7 +23,7 @@ func TestForwardedReleaseIsSentOnce(t *testing.T) {
 		testenv.Eventually(t, "all votes are given", func() bool { return len(c.Voters()) == quorumlock.MaxVoters })
 		voters := c.Voters()
 		in, claim := c.Except(voters...)[0], link.Claim{Name: "name", Number: 1}
-		ctx, service := testenv.Within(t, time.Minute), link.HostNumbered(in.Node, &link.Caller{MaxClients: 10})
+		ctx, service := testenv.Within(t, time.Minute), door.Core(in.Node).LockService(&link.Caller{MaxClients: 10})
 		id, _, err := service.OpenNumbered(ctx, "", 0)
 		require.NoError(t, err)
 		grant, err := service.AcquireClaim(ctx, id, claim, 0, with())

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
@@ -31,14 +32,14 @@ func TestInstanceWithoutAReplicaServesTheLockService(t *testing.T) {
 		checkForwardedClaims(t, in, "strict/")
 		checkForwardedClaims(t, in, quorumlock.FastPrefix)
 		checkForwardedCaller(t, in, c.Voters()[0])
-		_, _, err := link.HostNumbered(in.Node, &link.Caller{MaxClients: 10}).Open(t.Context(), "python", 0)
+		_, _, err := door.Core(in.Node).LockService(&link.Caller{MaxClients: 10}).Open(t.Context(), "python", 0)
 		require.ErrorContains(t, err, `{"client":"python","numbered":true}`)
 		checkForwardedWaits(t, in)
 	})
 }
 
 func checkForwardedClaims(t *testing.T, in *testcluster.Node, prefix string) {
-	ctx, service := testenv.Within(t, time.Minute), link.HostNumbered(in.Node, &link.Caller{MaxClients: 10})
+	ctx, service := testenv.Within(t, time.Minute), door.Core(in.Node).LockService(&link.Caller{MaxClients: 10})
 	claim := func(number uint64) link.Claim { return link.Claim{Name: prefix + "name", Number: number} }
 	both := with(quorumlock.Limit(2), quorumlock.Permits(2), quorumlock.Value("value"))
 	id, lease, err := service.OpenNumbered(ctx, "python", 8*time.Second)
@@ -51,7 +52,7 @@ func checkForwardedClaims(t *testing.T, in *testcluster.Node, prefix string) {
 
 	page, err := service.Page(ctx, prefix, "")
 	require.NoError(t, err)
-	holder := page.([]quorumlock.LockInfo)[0].Holders[0]
+	holder := page[0].Holders[0]
 	require.Equal(t, []any{grant.Token, "value"}, []any{holder.Token, holder.Value})
 
 	waiting, err := service.AcquireClaim(ctx, id, claim(2), time.Minute, both)
@@ -95,9 +96,9 @@ func checkForwardedCaller(t *testing.T, in, voter *testcluster.Node) {
 		var quota *quorumlock.QuotaError
 		require.ErrorAs(t, err, &quota)
 		require.Positive(t, quota.RetryAfter)
-		_, err = link.HostNumbered(in.Node, &link.Caller{Name: "\xfe"}).KeepAlive(ctx, id)
+		_, _, err = door.Core(in.Node).LockService(&link.Caller{Name: "\xfe"}).Renew(ctx, id)
 		require.ErrorIs(t, err, quorumlock.ErrSessionExpired)
-		require.NoError(t, link.HostNumbered(voter.Node, &caller).Close(ctx, id))
+		require.NoError(t, door.Core(voter.Node).LockService(&caller).Close(ctx, id))
 	}
 }
 
@@ -140,7 +141,7 @@ func TestLeaseOfARepeatedAcquireCountsFromItsFirstAttempt(t *testing.T) {
 		testenv.Eventually(t, "five voters", func() bool { return len(c.Voters()) == 5 })
 		voters := c.Voters()
 		in := c.Except(voters...)[0]
-		ctx, service := testenv.Within(t, time.Minute), link.HostNumbered(in.Node, &link.Caller{MaxClients: 10})
+		ctx, service := testenv.Within(t, time.Minute), door.Core(in.Node).LockService(&link.Caller{MaxClients: 10})
 		id, _, err := service.OpenNumbered(ctx, "", 0)
 		require.NoError(t, err)
 		serving := voters[slices.IndexFunc(voters, func(n *testcluster.Node) bool { return n.Stats().Hosted == 1 })]

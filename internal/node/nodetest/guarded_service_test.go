@@ -9,28 +9,27 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
 // A leaseCall is a call of the lock service that returns a lease.
-type leaseCall func(ctx context.Context, s link.NumberedHosting, session string) (time.Duration, error)
+type leaseCall func(ctx context.Context, s lockservice.Hosting, session string) (time.Duration, error)
 
 var leaseCalls = map[string]leaseCall{
-	"OpenNumbered": func(ctx context.Context, s link.NumberedHosting, _ string) (time.Duration, error) {
+	"OpenNumbered": func(ctx context.Context, s lockservice.Hosting, _ string) (time.Duration, error) {
 		_, lease, err := s.OpenNumbered(ctx, "other", 0)
 		return lease, err
 	},
-	"KeepAlive": func(ctx context.Context, s link.NumberedHosting, session string) (time.Duration, error) {
-		return s.KeepAlive(ctx, session)
-	},
-	"Renew": func(ctx context.Context, s link.NumberedHosting, session string) (time.Duration, error) {
+	"Renew": func(ctx context.Context, s lockservice.Hosting, session string) (time.Duration, error) {
 		lease, _, err := s.Renew(ctx, session)
 		return lease, err
 	},
-	"AcquireClaim": func(ctx context.Context, s link.NumberedHosting, session string) (time.Duration, error) {
+	"AcquireClaim": func(ctx context.Context, s lockservice.Hosting, session string) (time.Duration, error) {
 		grant, err := s.AcquireClaim(ctx, session, link.Claim{Name: "name", Number: 1}, 0, []quorumlock.AcquireOption(nil))
 		return grant.Lease, err
 	},
@@ -39,7 +38,7 @@ var leaseCalls = map[string]leaseCall{
 // The only voter is suspended during a call, for long enough that another cluster may have granted its locks.
 func TestPausedVoterWithholdsEveryLease(t *testing.T) {
 	testenv.SkipSlow(t)
-	routes := map[string]func(*node.Node, *link.Caller) link.NumberedHosting{
+	routes := map[string]func(*node.Node, *link.Caller) lockservice.Hosting{
 		"direct":    (*node.Node).LockService,
 		"forwarded": node.ProbeForwardingService,
 	}
@@ -57,7 +56,7 @@ func TestPausedVoterWithholdsEveryLease(t *testing.T) {
 					if route == "forwarded" {
 						called = 3 - voter
 					}
-					service := serviceOf((*node.Node)(c.Node(called)), &link.Caller{Host: "remote", MaxClients: 10})
+					service := serviceOf(door.Core(c.Node(called)), &link.Caller{Host: "remote", MaxClients: 10})
 					session, _, err := service.OpenNumbered(t.Context(), "python", 0)
 					require.NoError(t, err)
 

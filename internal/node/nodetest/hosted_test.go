@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
@@ -15,7 +16,7 @@ import (
 
 func TestHostedRouteIsOnlyForItsOwnCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := (*node.Node)(testcluster.New(t, testcluster.Discover(1)).Up().Running()[0].Node)
+		n := door.Core(testcluster.New(t, testcluster.Discover(1)).Up().Running()[0].Node)
 		testenv.Eventually(t, "a route for its own cluster", func() bool {
 			return node.ProbeHasHostedRoute(n, protocol.FormatID(n.Parts().Local.ClusterIdentity().ID))
 		})

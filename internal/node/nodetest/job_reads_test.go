@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -30,7 +30,7 @@ func claimSimilarJobs(t *testing.T, n *quorumlock.Node) (own, others []string) {
 }
 
 func registerNames(t *testing.T, n *quorumlock.Node, job string) (names []string) {
-	registers, _, err := (*node.Node)(n).RegistersOfJob(t.Context(), job)
+	registers, _, err := door.Core(n).RegistersOfJob(t.Context(), job)
 	require.NoError(t, err)
 	for _, r := range registers {
 		names = append(names, r.Name)
@@ -59,7 +59,7 @@ func TestRegistersOfJobAcrossGroupsNeedOnlyTheJobsPermission(t *testing.T) {
 		require.Equal(t, own, registerNames(t, l.Node(2), "tenant"))
 		c := client()
 		require.Equal(t, own, registerNames(t, c, "tenant"))
-		_, _, err := (*node.Node)(c).RegistersOfJob(t.Context(), "tenant/1")
+		_, _, err := door.Core(c).RegistersOfJob(t.Context(), "tenant/1")
 		require.ErrorIs(t, err, quorumlock.ErrDenied)
 	})
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
@@ -36,7 +36,7 @@ func TestWithQuorumWhileTheRecordOfPeersHangs(t *testing.T) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_, stop := link.WithQuorum(t.Context(), n)
+		_, stop := door.Core(n).WithQuorum(t.Context())
 		stop()
 	}()
 	testenv.Eventually(t, "a call of the lock service", func() bool { return proc.IsClosed(done) })

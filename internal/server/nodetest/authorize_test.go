@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
@@ -389,7 +390,7 @@ func TestSecretNeedsItsCertificate(t *testing.T) {
 			mine, theirs := link.Pipe()
 			ended := make(chan error)
 			go func() {
-				ended <- link.Serve(t.Context(), l.Nodes[replica], &link.Caller{Name: name, MaxClients: 1}, theirs)
+				ended <- door.Core(l.Nodes[replica]).Serve(t.Context(), &link.Caller{Name: name, MaxClients: 1}, theirs)
 			}()
 			require.NoError(t, mine.Send(protocol.JSONFrame(protocol.FrameHello, h)))
 			frame, err := mine.Receive()

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/server"
@@ -57,7 +58,7 @@ func FuzzFrames(f *testing.F) {
 			var serving sync.WaitGroup
 			defer serving.Wait()
 			defer mine.Close()
-			serving.Go(func() { _ = link.Serve(t.Context(), n, caller, theirs) })
+			serving.Go(func() { _ = door.Core(n).Serve(t.Context(), caller, theirs) })
 			client := simtest.ForgeOver(t, mine)
 			require.Equal(t, self, sessions.ID{Replica: client.Entry.Replica, Epoch: client.Entry.Epoch})
 			synctest.Wait()

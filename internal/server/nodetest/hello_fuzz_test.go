@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
@@ -66,7 +67,7 @@ func FuzzHellos(f *testing.F) {
 				Authorize: func(context.Context, string, string) error { return nil }}
 			mine, theirs := link.Pipe()
 			var serving sync.WaitGroup
-			serving.Go(func() { _ = link.Serve(t.Context(), n, caller, theirs) })
+			serving.Go(func() { _ = door.Core(n).Serve(t.Context(), caller, theirs) })
 			simtest.HangUpAfter(mine, first, second, third)
 			serving.Wait()
 			for _, h := range holds {

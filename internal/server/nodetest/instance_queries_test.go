@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/server"
@@ -39,7 +40,7 @@ func TestResponsesToAnInstanceWaitForItsLink(t *testing.T) {
 		defer clientEnd.Close()
 		stalled := stalledStream{serverEnd, make(chan struct{})}
 		go func() {
-			_ = link.Serve(t.Context(), l.Nodes[1], &link.Caller{Instance: true, MaxClients: 100}, stalled)
+			_ = door.Core(l.Nodes[1]).Serve(t.Context(), &link.Caller{Instance: true, MaxClients: 100}, stalled)
 		}()
 		f, unanswered := simtest.ForgeOver(t, clientEnd), make(map[uint64]bool)
 		for i := range uint64(2 * reads) {

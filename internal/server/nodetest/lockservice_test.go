@@ -20,10 +20,10 @@ import (
 
 // Whoever opens sessions in a loop gets no more of them at some point, and others still do.
 func TestServiceSessionsAreBounded(t *testing.T) {
-	simtest.RunHosting(t, 3, func(t *testing.T, _ *simtest.Sim, at func(uint64) link.Hosting) {
-		ctx, n := simtest.Soon(t), at(1).(simtest.HostingAt).Node
+	simtest.RunHosting(t, 3, func(t *testing.T, _ *simtest.Sim, at func(uint64) simtest.Caller) {
+		ctx, n := simtest.Soon(t), at(1).Node
 		greedy, modest := simtest.AsCaller(at(1), link.Caller{Name: "greedy", MaxClients: 8}), simtest.AsCaller(at(1), link.Caller{Name: "modest", MaxClients: 8})
-		fill := func(h link.Hosting, most int) (ids []string) {
+		fill := func(h simtest.Caller, most int) (ids []string) {
 			for range most {
 				id, _, err := h.Open(ctx, "", 10*time.Second)
 				require.NoError(t, err)
@@ -60,7 +60,7 @@ func TestServiceSessionsAreBounded(t *testing.T) {
 
 // The quotas of a caller count what all its sessions have, through whichever replica they got it.
 func TestQuotasOfServiceSessions(t *testing.T) {
-	simtest.RunHosting(t, 2, func(t *testing.T, _ *simtest.Sim, at func(uint64) link.Hosting) {
+	simtest.RunHosting(t, 2, func(t *testing.T, _ *simtest.Sim, at func(uint64) simtest.Caller) {
 		ctx := simtest.Soon(t)
 		caller := link.Caller{Name: "payouts", MaxClients: 1000, Quotas: []quorumlock.Quota{{Prefix: "few/", Holds: 20}, {Prefix: "two/", Waiters: 2}, {Prefix: "own/", Holds: 1, PerSession: true}}}
 		one, two := simtest.AsCaller(at(1), caller), simtest.AsCaller(at(2), caller)
@@ -128,6 +128,6 @@ func TestQuotasOfServiceSessions(t *testing.T) {
 		require.NoError(t, one.Close(ctx, c))
 		require.NoError(t, two.Close(ctx, a))
 		synctest.Wait()
-		nothingCounted((&simtest.Links{Nodes: map[uint64]*quorumlock.Node{1: at(1).(simtest.HostingAt).Node, 2: at(2).(simtest.HostingAt).Node}}), t)
+		nothingCounted((&simtest.Links{Nodes: map[uint64]*quorumlock.Node{1: at(1).Node, 2: at(2).Node}}), t)
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
@@ -62,7 +63,7 @@ func TestBusy(t *testing.T) {
 			})
 			synctest.Wait()
 		}
-		session.ProbeFillAcquires((*session.Hold)(h))
+		session.ProbeFillAcquires(door.Hold(h))
 		start := time.Now()
 		_, err = n.Acquire(simtest.Soon(t), "other")
 		require.ErrorIs(t, err, quorumlock.ErrBusy)

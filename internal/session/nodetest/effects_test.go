@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
@@ -28,7 +29,7 @@ func TestBatchesSeldomExtendManySessions(t *testing.T) {
 		}
 		all.Wait()
 		simtest.Acquired(t, n, "job")
-		trusted := func() time.Duration { return session.ProbeLeaseExpiry((*session.Session)(idle[0])) }
+		trusted := func() time.Duration { return session.ProbeLeaseExpiry(door.Session(idle[0])) }
 		first, start, extended := trusted(), time.Now(), 0
 		for range batches {
 			before := trusted()

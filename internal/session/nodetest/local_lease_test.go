@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
@@ -47,7 +48,7 @@ func minorityHolderLosesFirst(t *testing.T, leads bool) {
 	require.Error(t, hold.Err())
 	require.NoError(t, err)
 	<-hold.Done()
-	lost := session.ProbeLeaseExpiry((*session.Session)(hold.Session())) // a timer may tell it late, and who asks knows
+	lost := session.ProbeLeaseExpiry(door.Session(hold.Session())) // a timer may tell it late, and who asks knows
 	t.Logf("lost after %v, granted to the next after %v", lost-cut, granted-cut)
 	require.Less(t, lost, granted)
 	require.Greater(t, next.Token(), hold.Token())

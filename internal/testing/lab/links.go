@@ -11,11 +11,17 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 )
 
+// A Server is the node that a link leads to. It is an interface, because the tests of the core use this package.
+type Server interface {
+	CheckServing() *link.NoReplicaError
+	Serve(ctx context.Context, c *link.Caller, s link.Stream) error
+}
+
 // Links is an in-process transport for links, the connections between clients and replicas. A link delivers frames
 // intact and in order, but faults can delay or drop them.
 type Links struct {
-	node    func(replica uint64) any // returns the replica's *quorumlock.Node, or nil if it is down
-	onClose func(error)              // called with the reason when a replica closes a link; may be nil
+	node    func(replica uint64) Server // returns nil if the replica is down
+	onClose func(error)                 // called with the reason when a replica closes a link; may be nil
 
 	Caller  link.Caller    // the identity of every client; must not change while a client connects
 	Serving sync.WaitGroup // counts the links that replicas are serving
@@ -27,7 +33,7 @@ type Links struct {
 
 // NewLinks returns a transport to the replicas that node returns. If onClose is not nil, it is called with the reason
 // whenever a replica closes a link.
-func NewLinks(node func(replica uint64) any, onClose func(error)) *Links {
+func NewLinks(node func(replica uint64) Server, onClose func(error)) *Links {
 	return &Links{node: node, onClose: onClose, paused: make(map[uint64]bool), changed: make(chan struct{})}
 }
 
@@ -118,7 +124,7 @@ func (r *Route) dialReplica(replica uint64) (link.Stream, error) {
 	if node == nil {
 		return nil, errors.New("lab: connection refused")
 	}
-	if err := link.CheckServing(node); err != nil {
+	if err := node.CheckServing(); err != nil {
 		return nil, err
 	}
 	up, down := newPipe(r, replica, 0), newPipe(r, replica, 1)
@@ -131,7 +137,7 @@ func (r *Route) dialReplica(replica uint64) (link.Stream, error) {
 		caller.MaxClients = 1000
 	}
 	l.Serving.Go(func() {
-		err := link.Serve(context.Background(), node, &caller, replicaEnd)
+		err := node.Serve(context.Background(), &caller, replicaEnd)
 		replicaEnd.Close() // an instance without a replica leaves it open
 		if l.onClose != nil {
 			l.onClose(err)

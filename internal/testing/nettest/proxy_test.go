@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simnet"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
@@ -117,7 +117,7 @@ func TestReplicaThatWaitsForASnapshotSendsCallersAway(t *testing.T) {
 			}
 			return nil
 		})
-		ctx, cancel := link.WithQuorum(t.Context(), laggard.Node)
+		ctx, cancel := door.Core(laggard.Node).WithQuorum(t.Context())
 		defer cancel()
 		require.ErrorIs(t, context.Cause(ctx), quorumlock.ErrNoQuorum)
 		require.ErrorContains(t, context.Cause(ctx), "receiving a snapshot")

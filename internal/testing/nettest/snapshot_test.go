@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
@@ -57,7 +57,7 @@ func TestSnapshotOfAnotherGroupSendsCallersAway(t *testing.T) {
 		require.Equal(t, sender.Status().ReplicaID, s.Groups[1].Leader)
 		require.Equal(t, leader.Status().ReplicaID, s.Groups[0].Leader)
 		require.Contains(t, sender.Warnings(), "receiving a snapshot")
-		ctx, cancel := link.WithQuorum(t.Context(), laggard.Node)
+		ctx, cancel := door.Core(laggard.Node).WithQuorum(t.Context())
 		defer cancel()
 		require.Error(t, ctx.Err(), "ready: %v, health: %v, sender: %s", s.Ready, s.Health, sender.Warnings())
 	})

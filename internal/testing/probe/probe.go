@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/session"
@@ -14,7 +15,7 @@ import (
 )
 
 // Parts are the roles of a node. The tests of a role pass them to the functions in its probe.go.
-func Parts(n *quorumlock.Node) node.Parts { return (*node.Node)(n).Parts() }
+func Parts(n *quorumlock.Node) node.Parts { return door.Core(n).Parts() }
 
 // Engine is the engine of one of a node's groups. The node must have a Host.
 func Engine(n *quorumlock.Node, group int) raft.Engine { return Parts(n).Local.Engine(group) }

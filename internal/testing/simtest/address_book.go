@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 )
@@ -29,11 +30,11 @@ func RunWithAddressBook(t *testing.T, name string, test func(t *testing.T, b *Ad
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			b := &AddressBook{T: t}
-			b.Links = lab.NewLinks(func(address uint64) any {
+			b.Links = lab.NewLinks(func(address uint64) lab.Server {
 				b.mu.Lock()
 				defer b.mu.Unlock()
 				if n := b.at[address]; n != nil {
-					return n
+					return door.Core(n)
 				}
 				return nil
 			}, nil)

@@ -10,19 +10,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 )
 
-// HostingAt serves hosted sessions through a node.
-type HostingAt struct {
-	link.Hosting
-	Node *quorumlock.Node
-}
-
 // RunHosting runs a test with five nodes that serve hosted sessions.
-func RunHosting(t *testing.T, groups int, test func(t *testing.T, s *Sim, at func(id uint64) link.Hosting)) {
+func RunHosting(t *testing.T, groups int, test func(t *testing.T, s *Sim, at func(id uint64) Caller)) {
 	RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { o.Groups = groups }, func(t *testing.T, s *Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
 		AwaitFeatureLevel(t, nodes, lockfsm.LevelForNumberedRequests)
 		synctest.Wait()
-		test(t, s, func(id uint64) link.Hosting {
-			return HostingAt{ServiceCaller(nodes[id], &link.Caller{MaxClients: 1000}), nodes[id]}
+		test(t, s, func(id uint64) Caller {
+			return ServiceCaller(nodes[id], &link.Caller{MaxClients: 1000})
 		})
 		Settled(t, nodes)
 	})
@@ -32,6 +26,6 @@ func RunHosting(t *testing.T, groups int, test func(t *testing.T, s *Sim, at fun
 var Plain []quorumlock.AcquireOption
 
 // AsCaller returns what serves a caller through the replica of h.
-func AsCaller(h link.Hosting, caller link.Caller) link.Hosting {
-	return ServiceCaller(h.(HostingAt).Node, &caller)
+func AsCaller(h Caller, caller link.Caller) Caller {
+	return ServiceCaller(h.Node, &caller)
 }

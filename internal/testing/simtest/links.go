@@ -10,6 +10,7 @@ import (
 	"github.com/benbjohnson/clock"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
@@ -31,9 +32,9 @@ type Links struct {
 // NewLinks returns links to nodes, of which clients reach replicas 1 to 5.
 func NewLinks(nodes map[uint64]*quorumlock.Node) *Links {
 	l := &Links{Nodes: nodes}
-	l.Links = lab.NewLinks(func(id uint64) any {
+	l.Links = lab.NewLinks(func(id uint64) lab.Server {
 		if n := l.Node(id); n != nil {
-			return n
+			return door.Core(n)
 		}
 		return nil
 	}, func(err error) {
@@ -77,23 +78,19 @@ func ConnectClient(ctx context.Context, o quorumlock.Options, r link.Route) (*qu
 	o.Logger = cmp.Or(o.Logger, testenv.Logger(nil))
 	start := time.Now()
 	probe.InstallClock(&o, clock.New(), func() time.Duration { return time.Since(start) + time.Hour })
-	n, err := link.Connect(ctx, &o, r)
-	if err != nil {
-		return nil, err
-	}
-	return n.(*quorumlock.Node), nil
+	return door.Connect(ctx, o, r)
 }
 
 // DialRemote does in memory what the dialer and the handler of package remote do. A goroutine of serving serves the link
 // until it ends or ctx does.
 func DialRemote(ctx context.Context, n *quorumlock.Node, caller *link.Caller, serving *sync.WaitGroup) (link.Stream, error) {
-	if err := link.CheckServing(n); err != nil {
+	if err := door.Core(n).CheckServing(); err != nil {
 		return nil, err
 	}
 	clientEnd, serverEnd := link.Pipe()
 	serving.Go(func() {
 		defer serverEnd.Close()
-		_ = link.Serve(ctx, n, caller, serverEnd) // the client sees why the link ended
+		_ = door.Core(n).Serve(ctx, caller, serverEnd) // the client sees why the link ended
 	})
 	return clientEnd, nil
 }

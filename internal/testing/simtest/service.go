@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
@@ -39,8 +40,8 @@ func RunService(t *testing.T, groups int, test func(s *Service)) {
 }
 
 // At returns what serves hosted sessions at a replica.
-func (s *Service) At(id uint64) link.NumberedHosting {
-	return link.HostNumbered(s.Nodes[id], &link.Caller{MaxClients: 1000})
+func (s *Service) At(id uint64) lockservice.Hosting {
+	return door.Core(s.Nodes[id]).LockService(&link.Caller{MaxClients: 1000})
 }
 
 // Session opens a hosted session at replica 1. It opens one without numbers as an earlier release would.

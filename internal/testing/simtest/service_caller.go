@@ -8,16 +8,22 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/lockservice"
 )
 
-// ServiceCaller returns a caller of a node's lock service, for tests that do not care about claim numbers. It opens numbered
-// sessions, has one claim for each name at a time, and repeats an Acquire that still waits.
-func ServiceCaller(node *quorumlock.Node, caller *link.Caller) link.Hosting {
-	return serviceCaller{link.HostNumbered(node, caller)}
+// A Caller calls a node's lock service, for tests that do not care about claim numbers. It opens numbered sessions, has one
+// claim for each name at a time, and repeats an Acquire that still waits.
+type Caller struct {
+	lockservice.Hosting
+	Node *quorumlock.Node
 }
 
-type serviceCaller struct{ link.NumberedHosting }
+// ServiceCaller returns a Caller with an identity.
+func ServiceCaller(node *quorumlock.Node, caller *link.Caller) Caller {
+	return Caller{Hosting: door.Core(node).LockService(caller), Node: node}
+}
 
 // claimNumbers maps a session's ID to its *numbering. It is global because a test calls one session through several nodes.
 var claimNumbers sync.Map
@@ -41,12 +47,13 @@ func claimOf(id, name string, ended uint64) link.Claim {
 	return link.Claim{Name: name, Number: n.byName[name]}
 }
 
-func (s serviceCaller) Open(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
+// Open opens a numbered session.
+func (s Caller) Open(ctx context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
 	return s.OpenNumbered(ctx, owner, ttl)
 }
 
 // Acquire returns a lease that counts from its own start.
-func (s serviceCaller) Acquire(ctx context.Context, id, name string, wait time.Duration, options any) (link.Grant, error) {
+func (s Caller) Acquire(ctx context.Context, id, name string, wait time.Duration, options []quorumlock.AcquireOption) (link.Grant, error) {
 	start, claim := time.Now(), claimOf(id, name, 0)
 	for {
 		waited := time.Since(start)
@@ -63,6 +70,7 @@ func (s serviceCaller) Acquire(ctx context.Context, id, name string, wait time.D
 	}
 }
 
-func (s serviceCaller) Release(ctx context.Context, id, name string, token fencing.Token) error {
+// Release ends the latest claim on the name.
+func (s Caller) Release(ctx context.Context, id, name string, token fencing.Token) error {
 	return s.ReleaseClaim(ctx, id, claimOf(id, name, 0), token)
 }

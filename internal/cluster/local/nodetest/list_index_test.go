@@ -19,6 +19,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
@@ -251,12 +252,11 @@ func TestLargeLocksComeInParts(t *testing.T) {
 		longest <- 0
 		var o quorumlock.Options
 		probe.SetLeaseClock(&o, probe.LeaseClock(s.Options(1)))
-		opened, err := link.Open(simtest.Soon(t), &o, nil, func(ctx context.Context) (link.Stream, error) {
+		c, err := door.Connect(simtest.Soon(t), o, link.Route{Dial: func(ctx context.Context) (link.Stream, error) {
 			stream, err := l.Dial(ctx)
 			return measured{stream, longest}, err
-		})
+		}})
 		require.NoError(t, err)
-		c := opened.(*quorumlock.Node)
 		defer c.Close()
 		require.Len(t, namesAfter(t, c, "a/", "", -1), locks)
 		shown := 0

@@ -1,0 +1,41 @@
+// Package door gives the packages above the root, such as election, dashboard and remote, the inside of its public types.
+// No other package converts those types. It is not part of the public API.
+package door
+
+import (
+	"context"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/internal/session/quota"
+)
+
+// The root is initialized before any package that imports it, so a mistake here fails every test at its start.
+var options = node.RootOptions.(node.OptionsAccess[quorumlock.Options])
+
+// Core returns the part of a node that knows locks and the cluster.
+func Core(n *quorumlock.Node) *node.Node { return (*node.Node)(n) }
+
+// Session returns the implementation of a session.
+func Session(s *quorumlock.Session) *session.Session { return (*session.Session)(s) }
+
+// Hold returns the implementation of a hold.
+func Hold(h *quorumlock.Hold) *session.Hold { return (*session.Hold)(h) }
+
+// Overrides returns the hidden settings of some options.
+func Overrides(o *quorumlock.Options) *node.Overrides { return options.Overrides(o) }
+
+// Connect opens a client, which is a node without a replica, and returns it once a replica has responded. It ignores the
+// options for a replica or for the cluster.
+func Connect(ctx context.Context, o quorumlock.Options, r link.Route) (*quorumlock.Node, error) {
+	n, err := node.OpenClient(ctx, options.ClientConfig(o), r)
+	return (*quorumlock.Node)(n), err
+}
+
+// CheckQuotas validates quotas as quorumlock.Open does.
+func CheckQuotas(quotas []quorumlock.Quota) error {
+	return check.Collect(func(errorf func(string, ...any)) { quota.Check(errorf, quotas) })
+}
