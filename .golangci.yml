@@ -27,10 +27,6 @@ linters:
       # A go or defer statement cannot assign, and staticcheck forbids a _ in a receive or a range.
       - linters: [errcheck]
         source: '^\s*(go |defer |<-|for range )'
-      # These files implement and test the deprecated names.
-      - linters: [staticcheck]
-        path: '(^|/)deprecated(_test)?\.go$'
-        text: SA1019
 
 issues:
   max-issues-per-linter: 0

@@ -36,9 +36,6 @@ func TestRetryable(t *testing.T) {
 		"ErrDirectory": {ErrDirectory, false},
 		"ErrWiped":     {ErrWiped, false}, "ErrMembers": {ErrMembers, false}, "ErrBackup": {ErrBackup, false},
 		"ErrGroups": {ErrGroups, false}, "ErrFormat": {ErrFormat, false},
-		"ErrName": {ErrName, false}, "ErrNameTwice": {ErrNameTwice, false}, "ErrTooManyNames": {ErrTooManyNames, false},
-		"ErrDuration": {ErrDuration, false}, "ErrReason": {ErrReason, false}, "ErrValue": {ErrValue, false},
-		"ErrNilContext": {ErrNilContext, false}, "ErrUpgrade": {ErrUpgrade, false},
 	}
 	for name, x := range table {
 		require.Equal(t, x.want, Retryable(x.err), name)

@@ -34,12 +34,6 @@ func firstError[T any](results iter.Seq2[T, error]) error {
 	return nil
 }
 
-func panicOf(f func()) (err error) {
-	defer func() { err, _ = recover().(error) }()
-	f()
-	return nil
-}
-
 func TestOversizedOptionIsCut(t *testing.T) {
 	address := oversized + ":7000"
 	for what, o := range map[string]quorumlock.Options{
@@ -84,13 +78,11 @@ func callWithOversizedText(ctx context.Context, n *quorumlock.Node) map[string]e
 	job := func(context.Context, time.Time, fencing.Token) error { return nil }
 	lead := func(context.Context, *election.Term) error { return nil }
 	return map[string]error{
-		"Acquire":      errorOf(n.Acquire(ctx, oversized)),
-		"fast Acquire": errorOf(n.Acquire(ctx, quorumlock.FastPrefix+oversized)),
-		"AcquireAll":   errorOf(n.AcquireAll(ctx, []string{oversized, quorumlock.FastPrefix + oversized})),
-		"Value":        errorOf(n.Acquire(ctx, "a", quorumlock.Value(oversized))),
-		"Owner":        errorOf(n.OpenSession(ctx, quorumlock.Owner(oversized))),
-		//nolint:staticcheck // SA1019: programs of earlier releases call this
-		"Unlock":          panicOf(func() { n.Locker(oversized, nil).Unlock() }),
+		"Acquire":         errorOf(n.Acquire(ctx, oversized)),
+		"fast Acquire":    errorOf(n.Acquire(ctx, quorumlock.FastPrefix+oversized)),
+		"AcquireAll":      errorOf(n.AcquireAll(ctx, []string{oversized, quorumlock.FastPrefix + oversized})),
+		"Value":           errorOf(n.Acquire(ctx, "a", quorumlock.Value(oversized))),
+		"Owner":           errorOf(n.OpenSession(ctx, quorumlock.Owner(oversized))),
 		"Describe":        errorOf(n.Describe(ctx, oversized)),
 		"ClaimTick":       errorOf(n.ClaimTick(ctx, oversized, 1)),
 		"ClaimTime":       errorOf(n.ClaimTime(ctx, oversized, time.Now())),

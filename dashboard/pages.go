@@ -163,7 +163,6 @@ func (h *handler) loadCluster(ctx context.Context) clusterPage {
 	if hasQuorum {
 		fillCounts(&v, openSessions, clients)
 	}
-	fillDeprecated(&v, s)
 	return clusterPage{Cluster: v, Locks: countLocks(s, slots...), HealthBanner: healthOf(s)}
 }
 

@@ -1,9 +1,7 @@
 package locktype
 
 import (
-	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -11,7 +9,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
-	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/queue"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -24,37 +21,6 @@ type InvalidError struct {
 	Rule  string // the requirement that the value violates
 }
 
-// deprecatedSentinel returns the deprecated sentinel error that corresponds to e, or nil.
-func (e *InvalidError) deprecatedSentinel() error {
-	switch e.What {
-	case "ctx":
-		return errs.ErrNilContext
-	case "name":
-		return errs.ErrName
-	case "names":
-		// The text of Value selects the sentinel. Adding a field for that would break unkeyed literals of InvalidError.
-		if strings.HasSuffix(e.Value, " twice") {
-			return errs.ErrNameTwice
-		}
-		if count, err := strconv.Atoi(strings.TrimSuffix(e.Value, " names")); err == nil && count > wire.MaxNames {
-			return errs.ErrTooManyNames
-		}
-		return errs.ErrName
-	case "MaxHold", "MinHold", "LockDelay":
-		return errs.ErrDuration
-	case "Audit.By", "Audit.Reason":
-		return errs.ErrReason
-	case "Value":
-		return errs.ErrValue
-	}
-	return nil
-}
-
-// matchesDeprecated reports whether target is a deprecated sentinel error that corresponds to e.
-func (e *InvalidError) matchesDeprecated(target error) bool {
-	return target != nil && errors.Is(e.deprecatedSentinel(), target)
-}
-
 func (e *InvalidError) Error() string {
 	return fmt.Sprintf("quorumlock: invalid %s: %s: %s", e.What, e.Value, e.Rule)
 }
@@ -62,7 +28,7 @@ func (e *InvalidError) Error() string {
 // Is reports whether target is ErrInvalid or an *InvalidError about the same argument.
 func (e *InvalidError) Is(target error) bool {
 	other, ok := target.(*InvalidError)
-	return target == errs.ErrInvalid || ok && other.What == e.What || e.matchesDeprecated(target)
+	return target == errs.ErrInvalid || ok && other.What == e.What
 }
 
 // A NoQuorumError reports which replicas were missing when a quorum did not respond. It matches ErrNoQuorum.

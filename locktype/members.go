@@ -11,11 +11,6 @@ type Member struct {
 	Voting    bool   // it is a voter now, and counts toward the quorum
 	NonVoting bool   // it is configured never to become a voter (Options.NonVoting)
 	MaxLevel  int    // highest feature level (format version) that it supported at its last handshake with this replica, or 0 if unknown
-
-	// Deprecated: Use NonVoting. Only Node.Members sets it.
-	NoVote bool
-	// Deprecated: Use Status.Groups. Only Node.Members sets it.
-	Leader bool
 }
 
 // A Step is a completed step in the replacement of a replica, by Admin.ReplaceReplica or by healing (the automatic

@@ -72,15 +72,6 @@ type Status struct {
 	// QuorumOnOneMachine reports that one machine hosts a quorum of three or more voters, which Warnings then names. It is
 	// only detected with Options.Discover, and not for voters at loopback addresses.
 	QuorumOnOneMachine bool
-
-	// Deprecated: Use Groups[0].
-	Leader, Term, Applied uint64
-	// Deprecated: Use Voters.
-	Members map[uint64]string
-	// Deprecated: Use the sum of Locks in Groups.
-	Locks int
-	// Deprecated: Use the largest Token in Groups.
-	Token fencing.Token
 }
 
 // A GroupStatus is one replica's view of a Raft group.

@@ -256,9 +256,6 @@ var unlabeledMetrics = []unlabeledMetric{
 	counter("link_received_bytes_total", "Bytes received over client connections.", func(r *sample) uint64 { return r.LinkReceived }),
 	counter("link_sent_bytes_total", "Bytes sent over client connections.", func(r *sample) uint64 { return r.LinkSent }),
 	gauge("hosted_sessions", "Sessions that this replica hosts for clients in other languages, and that were opened through it.", func(r *sample) float64 { return float64(r.Hosted) }),
-
-	deprecatedHoldsPlusWaits,
-	deprecatedMembers,
 }
 
 // A groupMetric is a gauge with one series per Raft group.

@@ -52,7 +52,7 @@ func (t *tool) backup() func(context.Context, []string) error {
 		if err != nil {
 			return err
 		}
-		return t.printResult(backupJSON(info), formatBackupInfo(info))
+		return t.printResult(info, formatBackupInfo(info))
 	}
 }
 

@@ -219,7 +219,6 @@ func (t *tool) readMembers(ctx context.Context, c *api.Cluster) error {
 		t.dashboardAPI.stale.Store(false) // no stale data is printed, so suppress the warning
 		return fmt.Errorf("%s has no id yet, and knows no members: %s", cmp.Or(c.InstanceName, "the replica that answered"), c.Detail)
 	}
-	normalizeCluster(c)
 	return nil
 }
 

@@ -24,7 +24,7 @@ func (t *tool) inspect() func(context.Context, []string) error {
 		if err != nil {
 			return err
 		}
-		return t.printResult(directoryJSON(info), formatDirectoryInfo(info))
+		return t.printResult(info, formatDirectoryInfo(info))
 	}
 }
 
@@ -101,7 +101,7 @@ func (t *tool) explainRestore() func(context.Context, []string) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		return t.printResult(backupJSON(info), formatBackupInfo(info)+`
+		return t.printResult(info, formatBackupInfo(info)+`
 The backup is valid. To restore it, stop every process of the old cluster. Then start each replica with
 these Options: an empty directory in Dir; all replicas listed in Peers or in Members; a new Cluster name; and
 Options.Restore set to the path of a copy of this file (the replicas compare checksums). See docs/PEERS.md.

@@ -69,9 +69,6 @@ func described(t *testing.T, typ reflect.Type, notes map[string]string, defs sch
 			if f.Anonymous {
 				continue // its fields are visible too
 			}
-			if strings.HasPrefix(notes[typ.Name()+"."+f.Name], "Deprecated:") && name == "" {
-				continue // the schema leaves out the former UpperCamelCase keys
-			}
 			require.Regexp(t, "^[a-z][A-Za-z0-9]*$", name, "%v.%s", typ, f.Name)
 			of := typ
 			if n := len(f.Index) - 1; n > 0 {

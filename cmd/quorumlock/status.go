@@ -37,9 +37,7 @@ func (t *tool) status() func(context.Context, []string) error {
 				all[i] = replicaStatus{URL: u.Redacted(), Cluster: new(api.Cluster)}
 				if err := t.dashboardAPI.getFrom(ctx, u, "cluster.json", nil /* query */, all[i].Cluster); err != nil {
 					all[i] = replicaStatus{URL: u.Redacted(), Error: err.Error(), Refused: isRefused(err)}
-					return
 				}
-				normalizeCluster(all[i].Cluster)
 			})
 		}
 		wg.Wait()

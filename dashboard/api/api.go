@@ -50,17 +50,6 @@ type Cluster struct {
 	PeerAuthentication string `json:"peerAuthentication,omitempty"`
 	// How many different secrets this process has. Absent if it has none, or runs an earlier release.
 	SecretCount int `json:"secretCount,omitempty"`
-
-	// Deprecated: Use Groups[0].Leader.
-	Leader uint64 `json:"leader"`
-	// Deprecated: Use Groups[0].Term.
-	Term uint64 `json:"term"`
-	// Deprecated: Use Groups[0].Applied.
-	Applied uint64 `json:"applied"`
-	// Deprecated: Use the sum of Locks in Groups.
-	Locks int `json:"locks"`
-	// Deprecated: Use the largest Token in Groups.
-	Token string `json:"token"`
 }
 
 // A Group is one Raft group, as one replica sees it.
@@ -108,11 +97,6 @@ type Member struct {
 	InstanceName string    `json:"instanceName,omitempty"` // with Options.Discover, its host; host@address if several share that, and the address if it is unknown
 	Client       uint64    `json:"client,omitempty"`       // in "instances", the ID of the client that has the instance's sessions, holds and waits
 	SecretCount  int       `json:"secretCount,omitempty"`  // in "instances", how many different secrets it has; absent if none or unknown
-
-	// Deprecated: Use NonVoting.
-	NoVote bool `json:"noVote,omitempty"`
-	// Deprecated: Use Leads. It is true for the leader of group 0.
-	Leader bool `json:"leader"`
 }
 
 // A MemberChange is a membership change, automatic or manual.

@@ -305,10 +305,6 @@ func (s *scene) requireAllShown(t *testing.T, d *classic) {
 		families, err := target.Gather()
 		require.NoError(t, err)
 		for _, f := range families {
-			if strings.HasPrefix(f.GetHelp(), "Deprecated:") {
-				require.NotContains(t, all.String(), f.GetName()+"{")
-				continue
-			}
 			require.Regexp(t, `\b`+f.GetName()+`(_bucket)?{`, all.String())
 		}
 	}

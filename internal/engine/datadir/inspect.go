@@ -21,9 +21,6 @@ type DirectoryInfo struct {
 	InitialMembers map[uint64]string `json:"initialMembers,omitempty"`
 	Peers          map[uint64]string `json:"peers,omitempty"` // the known peers, with their advertised addresses
 	Groups         []GroupInfo       `json:"groups,omitempty"`
-
-	// Deprecated: Use InitialMembers.
-	Founders map[uint64]string
 }
 
 // A GroupInfo describes the stored state of one Raft group.
@@ -49,7 +46,7 @@ func Inspect(dir string) (DirectoryInfo, error) {
 	d, identity := s.dir, s.dir.identity
 	info := DirectoryInfo{
 		Path: d.path, Cluster: identity.Cluster, Replica: identity.Replica, Hostname: identity.Hostname, Epoch: identity.Epoch, Joined: identity.Joined,
-		InitialMembers: maps.Clone(identity.InitialMembers), Founders: maps.Clone(identity.InitialMembers),
+		InitialMembers: maps.Clone(identity.InitialMembers),
 	}
 	store, err := peer.OpenStore(d.file(peerStoreName))
 	if err == nil {

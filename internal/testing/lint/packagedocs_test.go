@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -38,14 +37,14 @@ func TestAliasesDescribeTheirFields(t *testing.T) {
 	checked := 0
 	library.inspect(".", func(f *file, n ast.Node) {
 		decl, ok := n.(*ast.GenDecl)
-		if !ok || decl.Tok != token.TYPE || isDeprecated(decl.Doc) {
+		if !ok || decl.Tok != token.TYPE {
 			return
 		}
 		alias := decl.Specs[0].(*ast.TypeSpec)
 		if !alias.Assign.IsValid() || !alias.Name.IsExported() {
 			return
 		}
-		for _, field := range library.currentFields(selected(alias.Type)) {
+		for _, field := range library.exportedFields(selected(alias.Type)) {
 			checked++
 			if !regexp.MustCompile(`\b` + field + `\b`).MatchString(decl.Doc.Text()) {
 				t.Errorf("%s: the comment of %s does not mention the field %s", f.at(decl), alias.Name, field)
@@ -55,8 +54,8 @@ func TestAliasesDescribeTheirFields(t *testing.T) {
 	require.NotZero(t, checked)
 }
 
-// currentFields returns the exported fields of a type that are not deprecated, or nil if the type is not a struct.
-func (p product) currentFields(packageName, name string) (fields []string) {
+// exportedFields returns the exported fields of a type, or nil if the type is not a struct.
+func (p product) exportedFields(packageName, name string) (fields []string) {
 	for _, f := range p {
 		if f.Name.Name != packageName {
 			continue
@@ -72,7 +71,7 @@ func (p product) currentFields(packageName, name string) (fields []string) {
 			}
 			for _, field := range structType.Fields.List {
 				for _, id := range field.Names {
-					if id.IsExported() && !isDeprecated(field.Doc) {
+					if id.IsExported() {
 						fields = append(fields, id.Name)
 					}
 				}
@@ -80,8 +79,4 @@ func (p product) currentFields(packageName, name string) (fields []string) {
 		}
 	}
 	return fields
-}
-
-func isDeprecated(comment *ast.CommentGroup) bool {
-	return strings.Contains(comment.Text(), "Deprecated:")
 }
