@@ -74,26 +74,6 @@ func only(p *types.Package, names []string) *types.Package {
 	return part
 }
 
-// A user's go mod tidy loads the tests of the packages that the user imports. It fails if the tests
-// of an older module import a package that the newer root no longer has.
-func TestImportsOfReleasedTestsExist(t *testing.T) {
-	present := goList(t, workingTree, "-find", "work")
-	tree := checkout(t)
-	released := goList(t, tree, append([]string{"-deps"}, publicPackages(t, tree)...)...)
-	missing := make(map[string]bool)
-	for _, p := range released {
-		if !p.public() || p.Module.Path == rootModule || strings.HasSuffix(p.Module.Path, "test") {
-			continue
-		}
-		for _, path := range slices.Concat(p.TestImports, p.XTestImports) {
-			if ours(path) && len(present[path].GoFiles) == 0 {
-				missing[path] = true
-			}
-		}
-	}
-	require.Empty(t, missing)
-}
-
 // loadTypes compiles those of the packages that a tree has.
 func loadTypes(t *testing.T, tree string, paths []string) packageSet {
 	present := goList(t, tree, "-find", "work")

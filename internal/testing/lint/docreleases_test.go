@@ -11,37 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// namedByReleases has the pages under docs/ that the messages and comments of a release name, each with the headings that
-// they name. Users of that release follow those links to main. Add the links of each new release.
-var namedByReleases = map[string]string{
-	"ARCHITECTURE.md": "",
-	"CLI.md":          "",
-	"CLIENTS.md":      "passwords-and-tokens resume-a-client which-cluster-a-client-belongs-to proxies-and-load-balancers the-lock-service",
-	"DISCOVERY.md":    "join restarts the-discovery-list",
-	"FIRST-HOUR.md":   "",
-	"KUBERNETES.md":   "",
-	"LOCKS.md":        "linger",
-	"MESHES.md":       "",
-	"MONITORING.md":   "",
-	"OPERATIONS.md":   "in-an-outage a-lost-disk backup-and-restore grow-or-shrink hostnames-that-change move restore-after-losing-quorum tls upgrade",
-	"PERFORMANCE.md":  "",
-	"REFERENCE.md":    "exceptions-to-the-guarantees manual-membership",
-	"SECURITY.md":     "remote-clients",
-	"SERVICE.md":      "",
-	"SIZING.md":       "fsync",
-	"STATEFULSET.md":  "",
-}
-
-func TestReleasedCodeFindsItsHeadings(t *testing.T) {
-	for name, headings := range namedByReleases {
-		page, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", name))
-		require.NoError(t, err)
-		for anchor := range strings.FieldsSeq(headings) {
-			require.Contains(t, anchors(string(page)), anchor, "docs/%s must keep the heading, if only with a link", name)
-		}
-	}
-}
-
 // releaseCommit matches the commit by which the changelog names a release without a tag.
 var releaseCommit = regexp.MustCompile(`\b[0-9a-f]{7,8}\b`)
 

@@ -122,10 +122,6 @@ var mayImport = map[string][]string{
 	"tests/torture": {".", "remote", "fencing", "fencing/...", "internal/testing/crew", "internal/testing/harm", "internal/testing/ports"},
 
 	"tests/manifesttest/migrating": {".", "app", "election", "fencing"},
-
-	// Empty packages at paths that the tests of released modules import.
-	"internal/lab": {}, "internal/ports": {}, "internal/redistest": {}, "internal/simtest": {},
-	"internal/testca": {}, "internal/testcluster": {}, "internal/testenv": {},
 }
 
 // role returns what every role of a node may import, and more.

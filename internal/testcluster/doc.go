@@ -1,3 +1,0 @@
-// Package testcluster is empty: its code is in internal/testing/testcluster. The tests of released modules import this
-// path, so go mod tidy fails without it for a user who upgrades only the root module.
-package testcluster
