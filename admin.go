@@ -262,7 +262,7 @@ func (a *Admin) ForgetJob(ctx context.Context, job string) error {
 // Backup writes the state of the running cluster to w. Replicas only.
 //
 // The backup contains a consistent snapshot of each Raft group, with everything that was committed before the call.
-// Options.Restore restores it, and [InspectBackup] describes it.
+// Options.Restore restores it, and the command "quorumlock restore" describes it.
 //
 // Backup first writes the state to an unnamed file in Options.Dir and then copies it to w, so a slow w delays neither
 // the log nor the locks. The disk needs space for one more snapshot until Backup returns. If ctx ends, Backup returns

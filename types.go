@@ -334,17 +334,3 @@ const (
 // Dead is the ID of the member to replace. ID and Address belong to the new replica, whose ID must never have been
 // used. OnStep, if not nil, is called once for each [Step]. [locktype.Replacement] has the declaration.
 type Replacement = locktype.Replacement
-
-// A BackupInfo describes a backup.
-//
-// Cluster is the cluster's name, and At is when the backup was written. Level is the feature level that a replica needs
-// to restore it. Sum is its SHA-256 in hex, and Groups describes each Raft group. [locktype.BackupInfo] has the
-// declaration.
-type BackupInfo = locktype.BackupInfo
-
-// A BackupGroup describes one Raft group in a backup. Of two backups of a cluster, the newer one has the higher term
-// or, if the terms are equal, the higher index.
-//
-// Index and Term identify the last log entry in the backup, and Token is the last fencing token granted. Locks,
-// Sessions and Jobs count what the backup contains. [locktype.BackupGroup] has the declaration.
-type BackupGroup = locktype.BackupGroup

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"regexp"
 
-	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 )
 
 // unexpandedPath matches a path that needed a shell: it has a leftover quote at either end, or starts with ~user, $VAR
@@ -43,7 +43,7 @@ func replicaIDInDir(dir string) uint64 {
 	if !mayHoldData(dir) {
 		return 0
 	}
-	info, err := quorumlock.InspectDirectory(dir)
+	info, err := datadir.Inspect(dir)
 	if err != nil {
 		return 0
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // serveBackup streams a backup of the cluster. If the backup fails partway, the response is aborted, and
-// quorumlock.InspectBackup rejects the truncated data.
+// whoever reads the backup rejects the truncated data.
 func (h *handler) serveBackup(resp *responder) error {
 	ctx, cancel := context.WithTimeout(resp.r.Context(), pageLoadTimeout) // bounds only the wait in acquireScanPermit
 	release, err := h.acquireScanPermit(ctx)                              // a backup counts toward the limit on concurrent scans of all locks

@@ -16,8 +16,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/locktype"
 )
 
 // backup implements "quorumlock backup", which writes a backup of a running cluster or of a stopped replica's
@@ -35,18 +36,18 @@ func (t *tool) backup() func(context.Context, []string) error {
 		if err != nil {
 			return err
 		}
-		write := func(w io.Writer) error { return quorumlock.BackupDirectory(*dir, w) }
+		write := func(w io.Writer) error { return backup.WriteDirectory(*dir, w) }
 		if *dir == "" {
 			write = func(w io.Writer) error { return t.dashboardAPI.backup(ctx, *by, *reason, w) }
 		}
-		doBackup := func() (quorumlock.BackupInfo, error) { return saveBackup(name, write) }
+		doBackup := func() (locktype.BackupInfo, error) { return saveBackup(name, write) }
 		if name == "-" {
 			if isTerminal(t.out) {
 				return fmt.Errorf("%w: a backup is binary: redirect it to a file or a pipe", errUsage)
 			}
 			stdout := t.out
 			t.out = t.errOut // the backup goes to stdout, so print the summary to stderr
-			doBackup = func() (quorumlock.BackupInfo, error) { return streamBackup(stdout, write) }
+			doBackup = func() (locktype.BackupInfo, error) { return streamBackup(stdout, write) }
 		}
 		info, err := doBackup()
 		if err != nil {
@@ -68,11 +69,11 @@ func isTerminal(w io.Writer) bool {
 }
 
 // streamBackup writes a backup to w and verifies it concurrently.
-func streamBackup(w io.Writer, write func(io.Writer) error) (info quorumlock.BackupInfo, err error) {
+func streamBackup(w io.Writer, write func(io.Writer) error) (info locktype.BackupInfo, err error) {
 	pr, pw := io.Pipe()
 	var verifier errgroup.Group
 	verifier.Go(func() (err error) {
-		info, err = quorumlock.InspectBackup(pr)
+		info, err = backup.Inspect(pr)
 		_ = pr.CloseWithError(err) // never fails
 		return err
 	})
@@ -113,7 +114,7 @@ func (dc *dashboardClient) backup(ctx context.Context, by, reason string, w io.W
 
 // saveBackup writes a backup to a temporary file, verifies it, and renames it to name. An existing file is replaced
 // only by a complete, verified backup.
-func saveBackup(name string, write func(io.Writer) error) (info quorumlock.BackupInfo, err error) {
+func saveBackup(name string, write func(io.Writer) error) (info locktype.BackupInfo, err error) {
 	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".part-*")
 	if err != nil {
 		return info, err
@@ -130,7 +131,7 @@ func saveBackup(name string, write func(io.Writer) error) (info quorumlock.Backu
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return info, err
 	}
-	if info, err = quorumlock.InspectBackup(f); err != nil {
+	if info, err = backup.Inspect(f); err != nil {
 		return info, err
 	}
 	if err := errors.Join(f.Sync(), f.Close()); err != nil { // Windows does not rename an open file

@@ -9,7 +9,9 @@ import (
 	"runtime/debug"
 	"slices"
 
-	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
+	"github.com/quorumlock/quorumlock/locktype"
 )
 
 // inspect implements "quorumlock inspect", which describes the data directory of a stopped replica.
@@ -20,7 +22,7 @@ func (t *tool) inspect() func(context.Context, []string) error {
 		if err != nil {
 			return err
 		}
-		info, err := quorumlock.InspectDirectory(dir)
+		info, err := datadir.Inspect(dir)
 		if err != nil {
 			return err
 		}
@@ -28,7 +30,7 @@ func (t *tool) inspect() func(context.Context, []string) error {
 	}
 }
 
-func formatDirectoryInfo(info quorumlock.DirectoryInfo) string {
+func formatDirectoryInfo(info datadir.DirectoryInfo) string {
 	how := "initial member"
 	if info.Joined {
 		how = "joined later"
@@ -97,7 +99,7 @@ func (t *tool) explainRestore() func(context.Context, []string) error {
 			defer func() { _ = f.Close() }()
 			from = f
 		}
-		info, err := quorumlock.InspectBackup(from)
+		info, err := backup.Inspect(from)
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
@@ -110,7 +112,7 @@ Options.Restore set to the path of a copy of this file (the replicas compare che
 }
 
 // formatBackupInfo returns a summary of a backup.
-func formatBackupInfo(info quorumlock.BackupInfo) string {
+func formatBackupInfo(info locktype.BackupInfo) string {
 	text := formatTable(formatCells("CLUSTER", info.Cluster),
 		formatCells("written", info.At.Format("2006-01-02 15:04:05 MST")),
 		formatCells("level", info.Level), // feature level (format version)

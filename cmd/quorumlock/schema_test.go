@@ -19,8 +19,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
+	"github.com/quorumlock/quorumlock/locktype"
 )
 
 var update = flag.Bool("update", false, "write docs/schema.json anew, which may only grow")
@@ -30,7 +31,7 @@ var printed = map[string]any{
 	"status": []replicaStatus{}, "members": []api.Member{}, "locks": []api.Lock{}, "lock": api.Lock{}, "sessions": []api.Session{},
 	"clients": []api.Client{}, "elections": []api.Lock{}, "jobs": []api.Job{}, "busiest": []api.Busiest{}, "watch": api.Change{},
 	"force-release": api.Done{}, "yield": api.Done{}, "close-session": api.Done{}, "raise-tokens": api.Done{},
-	"inspect": quorumlock.DirectoryInfo{}, "backup": quorumlock.BackupInfo{}, "restore": quorumlock.BackupInfo{}, "version": build{},
+	"inspect": datadir.DirectoryInfo{}, "backup": locktype.BackupInfo{}, "restore": locktype.BackupInfo{}, "version": build{},
 }
 
 // answered are the other types that a dashboard answers with.
@@ -151,7 +152,7 @@ func lost(at string, one, other any) (all []string) {
 // says what there is.
 func TestJSONOnlyGrows(t *testing.T) {
 	const file = "../../docs/schema.json"
-	notes := comments(t, "../../dashboard/api/*.go", "../../locktype/backup.go", "../../backup.go", "../../internal/engine/datadir/inspect.go", "*.go")
+	notes := comments(t, "../../dashboard/api/*.go", "../../locktype/backup.go", "../../internal/engine/datadir/inspect.go", "*.go")
 	defs := schema{}
 	for command, v := range printed {
 		defs[command] = described(t, reflect.TypeOf(v), notes, defs)

@@ -16,7 +16,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -207,10 +206,8 @@ func TestWipedProcessIsReplacedByHand(t *testing.T) {
 	}
 	ask(t, http.MethodGet, wiped.url("/ready"))
 	await(t, wiped.replaced)
-	file := must(os.Open(backup))
-	defer file.Close()
-	if _, err := quorumlock.InspectBackup(file); err != nil {
-		t.Error(err)
+	if out, err := exec.CommandContext(t.Context(), binary, "restore", backup).CombinedOutput(); err != nil {
+		t.Errorf("%v: %s", err, out)
 	}
 }
 

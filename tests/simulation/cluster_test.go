@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
@@ -40,21 +41,21 @@ type replica struct {
 const alienAddress = 1 << 20
 
 // bootstrap starts all replicas with empty directories.
-func (w *world) bootstrap(name, backup string) {
-	c := &cluster{name: name, backup: backup}
+func (w *world) bootstrap(name, backupFile string) {
+	c := &cluster{name: name, backup: backupFile}
 	if former := read(w, &w.cluster); former != nil {
 		c.number = former.number + 1
 	}
-	if backup != "" {
-		text, _ := os.ReadFile(backup)
-		info, err := quorumlock.InspectBackup(bytes.NewReader(text))
+	if backupFile != "" {
+		text, _ := os.ReadFile(backupFile)
+		info, err := backup.Inspect(bytes.NewReader(text))
 		if err != nil {
 			w.surprise("backup: %v", err)
 		}
 		c.sum = info.Sum
 	}
 	for range w.Groups {
-		c.auditors = append(c.auditors, w.newAuditor(backup != ""))
+		c.auditors = append(c.auditors, w.newAuditor(backupFile != ""))
 	}
 	w.platform.deploy(c)
 	w.note(func() { w.cluster = c })

@@ -14,7 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/tests/upgradetest/protocol"
 )
 
@@ -79,7 +80,7 @@ func testDirectories(t *testing.T, old *release, options protocol.Replica) {
 	c.kill()
 
 	for _, r := range c {
-		info, err := quorumlock.InspectDirectory(r.Dir)
+		info, err := datadir.Inspect(r.Dir)
 		require.NoError(t, err)
 		require.Len(t, info.Groups, options.Groups)
 		for _, g := range info.Groups {
@@ -106,9 +107,9 @@ func restore(t *testing.T, source *replica, version *release) (restored cluster)
 	online, offline := filepath.Join(t.TempDir(), "online"), filepath.Join(t.TempDir(), "offline")
 	source.must("Backup", online)
 	source.kill()
-	var backup bytes.Buffer
-	require.NoError(t, quorumlock.BackupDirectory(source.Dir, &backup))
-	require.NoError(t, os.WriteFile(offline, backup.Bytes(), 0o600))
+	var saved bytes.Buffer
+	require.NoError(t, backup.WriteDirectory(source.Dir, &saved))
+	require.NoError(t, os.WriteFile(offline, saved.Bytes(), 0o600))
 	for i, path := range []string{online, offline} {
 		restored = append(restored, newCluster(t, protocol.Replica{Groups: source.Groups, TTL: backupTTL, Restore: path}, uint64(i+1))...)
 	}

@@ -12,7 +12,8 @@ import (
 	"github.com/quorumlock/quorumlock/queue"
 )
 
-// Inspect reads and verifies a whole backup, and returns a description of it.
+// Inspect reads and verifies a whole backup, and returns a description of it. It returns an error matching ErrBackup if
+// the data is not a backup or is truncated or corrupt, ErrFormat if a newer version wrote it, or the error of r.
 func Inspect(r io.Reader) (locktype.BackupInfo, error) {
 	return readBackup(r, func(wire.SnapshotHead) {}, func(*queue.Queue) {})
 }

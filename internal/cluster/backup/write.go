@@ -80,7 +80,23 @@ func (cw contextWriter) Write(p []byte) (int, error) {
 	return cw.w.Write(p)
 }
 
-// WriteStopped writes a backup from the directory of a stopped replica.
+// WriteDirectory writes a backup from the directory of a stopped replica, for a cluster that has lost its quorum.
+//
+// The backup contains everything on the replica's disk. It lacks committed entries that only the lost replicas had, and
+// includes entries that this replica received but did not know to be committed. So a tick whose claim is missing can be
+// claimed again, and a tick that never ran may count as claimed.
+//
+// It returns an error matching ErrDirectory if dir is not a replica's directory, is in use or is corrupt; ErrFormat if
+// a newer version wrote it; or the error of w.
+func WriteDirectory(dir string, w io.Writer) error {
+	s, err := datadir.OpenStopped(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(WriteStopped(s, w), s.Close())
+}
+
+// WriteStopped is WriteDirectory for a directory that is open already.
 func WriteStopped(s *datadir.Stopped, w io.Writer) error {
 	if s.Groups() == 0 {
 		return fmt.Errorf("%w: the log is empty", errs.ErrDirectory)

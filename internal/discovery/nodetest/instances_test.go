@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -207,9 +208,9 @@ func TestAdminWorksAtAnyInstance(t *testing.T) {
 			require.NoError(t, admin.ForceClose(ctx, hold.Session().ID(), audit))
 			<-hold.Done()
 
-			var backup bytes.Buffer
-			require.NoError(t, admin.Backup(ctx, &backup))
-			info, err := quorumlock.InspectBackup(&backup)
+			var saved bytes.Buffer
+			require.NoError(t, admin.Backup(ctx, &saved))
+			info, err := backup.Inspect(&saved)
 			require.NoError(t, err)
 			require.Equal(t, "quorumlock", info.Cluster)
 

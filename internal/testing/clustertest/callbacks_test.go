@@ -303,8 +303,6 @@ func TestNilArguments(t *testing.T) {
 		}
 		require.ErrorIs(t, n.Do(ctx, "a", nil), &quorumlock.InvalidError{What: "fn"})
 		require.ErrorIs(t, n.Admin().Backup(ctx, nil), quorumlock.ErrBackup)
-		_, err = quorumlock.InspectBackup(nil)
-		require.ErrorIs(t, err, quorumlock.ErrBackup)
 		ended, done := held.Context(none)
 		defer done()
 		require.Error(t, ended.Err())

@@ -80,11 +80,11 @@ var mayImport = map[string][]string{
 	"internal/door": {".", "internal/link", "internal/node", "internal/pkg/check", "internal/session", "internal/session/quota"},
 
 	// Packages built on the public API.
-	"app":                    {"internal/door", ".", "fencing", "internal/node", "internal/origin", "internal/pkg/hostport", "internal/pkg/logqueue", "internal/pkg/secrets", "internal/typed"},
+	"app":                    {"internal/door", ".", "fencing", "internal/engine/datadir", "internal/node", "internal/origin", "internal/pkg/hostport", "internal/pkg/logqueue", "internal/pkg/secrets", "internal/typed"},
 	"election":               {"internal/door", "internal/pkg/backoff", "internal/pkg/check", "internal/pkg/cron", "internal/pkg/spread", "internal/pkg/proc", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
 	"dashboard":              {"internal/door", ".", "dashboard/api", "queue", "sessions", "fencing", "internal/typed", "internal/node", "internal/origin", "internal/protocol", "internal/engine/raft", "internal/cluster/health", "internal/pkg/cron", "internal/pkg/spread"},
 	"dashboard/...":          {}, // programs that read the JSON link no Raft
-	"cmd/...":                {"internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed", "internal/cluster/health"},
+	"cmd/...":                {"internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed", "internal/cluster/backup", "internal/cluster/health", "internal/engine/datadir", "locktype"},
 	"adapters/...":           {".", "fencing", "adapters/internal/...", "locktest"},
 	"adapters/internal/once": {"internal/door", ".", "internal/node", "internal/pkg/check", "internal/pkg/cron"},
 	"adapters/redistier":     {".", "fencing", "internal/boottime", "internal/holdctx"},
@@ -113,7 +113,7 @@ var mayImport = map[string][]string{
 	"internal/testing/testenv":     {"internal/engine/raft", "internal/testing/ports", "internal/testing/subprocess"},
 	"internal/testing/simlog":      {"internal/engine/raft", "internal/state/lockfsm", "internal/state/wire", "internal/testing/testenv"},
 	"internal/testing/probe":       {".", "sessions", "internal/..."},
-	"internal/testing/simtest":     {".", "sessions", "fencing", "internal/..."},
+	"internal/testing/simtest":     {".", "locktype", "sessions", "fencing", "internal/..."},
 	"internal/testing/testcluster": {".", "locktest", "internal/..."},
 
 	// The module of the outer tests.

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/testing/simnet"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -238,7 +239,7 @@ func TestLogOfAnotherReplicaIsRefused(t *testing.T) {
 		own := logOf(r)
 		require.NoError(t, os.RemoveAll(own))
 		require.NoError(t, os.CopyFS(own, os.DirFS(logOf(c.Nodes[1]))))
-		_, inspected := quorumlock.InspectDirectory(r.Options.Dir)
+		_, inspected := datadir.Inspect(r.Options.Dir)
 		for _, err := range []error{inspected, r.Open()} {
 			require.ErrorIs(t, err, quorumlock.ErrDirectory)
 			require.ErrorContains(t, err, "is that of replica 2, not 1")

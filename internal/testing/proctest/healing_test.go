@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -228,7 +229,7 @@ func TestProcessesOldDiskComesBack(t *testing.T) {
 	c.start(1)
 	require.Contains(t, c.await(c.give(1, "ready", "")).Err, quorumlock.ErrRemoved.Error())
 	c.kill(1)
-	info, err := quorumlock.InspectDirectory(old)
+	info, err := datadir.Inspect(old)
 	require.NoError(t, err)
 	require.Equal(t, uint64(1), info.Replica)
 

@@ -16,10 +16,12 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/locktype"
 )
 
 // ListOf is all that List yields, or its error.
@@ -34,13 +36,13 @@ func ListOf(n *quorumlock.Node, ctx context.Context, prefix string) (all []quoru
 }
 
 // BackupOf is a node's backup, and what is in it.
-func BackupOf(t testing.TB, n *quorumlock.Node) ([]byte, quorumlock.BackupInfo) {
+func BackupOf(t testing.TB, n *quorumlock.Node) ([]byte, locktype.BackupInfo) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
 	defer cancel()
 	var b bytes.Buffer
 	require.NoError(t, n.Admin().Backup(ctx, &b))
-	info, err := quorumlock.InspectBackup(bytes.NewReader(b.Bytes()))
+	info, err := backup.Inspect(bytes.NewReader(b.Bytes()))
 	require.NoError(t, err)
 	return b.Bytes(), info
 }

@@ -15,6 +15,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
@@ -77,7 +79,7 @@ func TestWorstDay(t *testing.T) {
 			_, err := c.Replica(uint64(1+tick%5)).ClaimTick(ctx, "nightly", tick)
 			require.NoError(t, err)
 		}
-		require.ErrorIs(t, quorumlock.BackupDirectory(c.Replica(4).Options.Dir, new(bytes.Buffer)), quorumlock.ErrDirectory, "it is in use")
+		require.ErrorIs(t, backup.WriteDirectory(c.Replica(4).Options.Dir, new(bytes.Buffer)), quorumlock.ErrDirectory, "it is in use")
 		testenv.Eventually(t, "replicas 4 and 5 have seen the last tick", func() bool {
 			jobs4, err4 := c.Replica(4).Jobs(ctx, "")
 			jobs5, err5 := c.Replica(5).Jobs(ctx, "")
@@ -99,13 +101,13 @@ func TestWorstDay(t *testing.T) {
 		newest, newestInfo := running, live
 		for _, id := range []uint64{4, 5} {
 			was := c.Replica(id).Files()
-			found, err := quorumlock.InspectDirectory(c.Replica(id).Options.Dir)
+			found, err := datadir.Inspect(c.Replica(id).Options.Dir)
 			require.NoError(t, err)
 			require.NotZero(t, found.Groups[0].Snapshot, "there is no snapshot to be read")
 			var b bytes.Buffer
-			require.NoError(t, quorumlock.BackupDirectory(c.Replica(id).Options.Dir, &b))
+			require.NoError(t, backup.WriteDirectory(c.Replica(id).Options.Dir, &b))
 			require.Equal(t, was, c.Replica(id).Files(), "something was changed")
-			info, err := quorumlock.InspectBackup(bytes.NewReader(b.Bytes()))
+			info, err := backup.Inspect(bytes.NewReader(b.Bytes()))
 			require.NoError(t, err)
 			t.Logf("replica %d: %+v", id, info)
 			require.Len(t, info.Groups, 2)
@@ -197,16 +199,16 @@ func TestRestoreIsForAllInitialMembersAndEmptyDirectories(t *testing.T) {
 func TestBackupDirectoryBadInput(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b bytes.Buffer
-		require.ErrorIs(t, quorumlock.BackupDirectory(filepath.Join(t.TempDir(), "nowhere"), &b), quorumlock.ErrDirectory)
-		require.ErrorIs(t, quorumlock.BackupDirectory(t.TempDir(), &b), quorumlock.ErrDirectory)
+		require.ErrorIs(t, backup.WriteDirectory(filepath.Join(t.TempDir(), "nowhere"), &b), quorumlock.ErrDirectory)
+		require.ErrorIs(t, backup.WriteDirectory(t.TempDir(), &b), quorumlock.ErrDirectory)
 		c := testcluster.New(t, testcluster.Members(5), simtest.Brisk).Up()
 		simtest.GoesOn(t, c.ByID())
 		c.StopReplicas(1)
 		dir := c.Replica(1).Options.Dir
-		require.NoError(t, quorumlock.BackupDirectory(dir, &b))
-		require.NoError(t, quorumlock.BackupDirectory(dir, &b), "it was given back")
+		require.NoError(t, backup.WriteDirectory(dir, &b))
+		require.NoError(t, backup.WriteDirectory(dir, &b), "it was given back")
 		full := fmt.Errorf("no space left on device")
-		require.ErrorIs(t, quorumlock.BackupDirectory(dir, testenv.BrokenWriter{Err: full}), full)
+		require.ErrorIs(t, backup.WriteDirectory(dir, testenv.BrokenWriter{Err: full}), full)
 
 		damaged := testenv.CopyOf(t, dir)
 		logs, err := filepath.Glob(filepath.Join(damaged, "engine", "*", "*", "raftlog", "*.log"))
@@ -217,10 +219,10 @@ func TestBackupDirectoryBadInput(t *testing.T) {
 		raw[300] ^= 1
 		require.NoError(t, os.WriteFile(logs[0], raw, 0o600))
 		b.Reset()
-		require.ErrorIs(t, quorumlock.BackupDirectory(damaged, &b), quorumlock.ErrDirectory)
+		require.ErrorIs(t, backup.WriteDirectory(damaged, &b), quorumlock.ErrDirectory)
 		require.Zero(t, b.Len())
 		require.NoError(t, os.Remove(filepath.Join(damaged, "quorumlock.json")))
-		require.ErrorIs(t, quorumlock.BackupDirectory(damaged, &b), quorumlock.ErrDirectory)
+		require.ErrorIs(t, backup.WriteDirectory(damaged, &b), quorumlock.ErrDirectory)
 		c.StartReplicas(1)
 	})
 }

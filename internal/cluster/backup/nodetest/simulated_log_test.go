@@ -82,7 +82,7 @@ func TestBackupUnderLoad(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, captureBackup(simtest.Soon(t), nodes[id], &w))
 			require.Greater(t, rounds.Load(), before+10, "the log stood still")
-			info, err := quorumlock.InspectBackup(bytes.NewReader(w.Bytes()))
+			info, err := backup.Inspect(bytes.NewReader(w.Bytes()))
 			require.NoError(t, err)
 			require.Equal(t, "quorumlock", info.Cluster)
 			require.Len(t, info.Groups, 1)
@@ -137,7 +137,7 @@ func TestBackupKeepsNothingForASlowWriter(t *testing.T) {
 			require.NoError(t, n.Admin().Backup(simtest.Soon(t), &w))
 			require.Greater(t, writes, 1)
 			require.NotContains(t, w.String(), "meanwhile/")
-			info, err := quorumlock.InspectBackup(&w.Buffer)
+			info, err := backup.Inspect(&w.Buffer)
 			require.NoError(t, err)
 			require.Equal(t, 5_000, info.Groups[0].Locks+info.Groups[1].Locks)
 			left, err := os.ReadDir(probe.Options(n).Dir)
@@ -174,16 +174,16 @@ func TestBackupThatIsGivenUp(t *testing.T) {
 		}
 		var w slowWriter
 		capture := func(ctx context.Context, w io.Writer) error { return captureBackup(ctx, nodes[1], w) }
-		for _, backup := range []func(context.Context, io.Writer) error{capture, nodes[1].Admin().Backup} {
+		for _, write := range []func(context.Context, io.Writer) error{capture, nodes[1].Admin().Backup} {
 			ctx, cancel := context.WithCancel(t.Context())
 			w = slowWriter{each: cancel}
-			err := backup(ctx, &w)
+			err := write(ctx, &w)
 			require.ErrorIs(t, err, context.Canceled)
 			require.ErrorIs(t, err, quorumlock.ErrBackup)
-			_, err = quorumlock.InspectBackup(&w.Buffer)
+			_, err = backup.Inspect(&w.Buffer)
 			require.ErrorIs(t, err, quorumlock.ErrBackup)
 			full := errors.New("no space left on device")
-			require.ErrorIs(t, backup(simtest.Soon(t), testenv.BrokenWriter{Err: full}), full)
+			require.ErrorIs(t, write(simtest.Soon(t), testenv.BrokenWriter{Err: full}), full)
 		}
 		//nolint:staticcheck // SA1012: that is what is tested
 		require.ErrorIs(t, nodes[1].Admin().Backup(nil, &w), simtest.Invalid("ctx"))
@@ -205,30 +205,30 @@ func TestBackupThatIsDamaged(t *testing.T) {
 		require.NoError(t, err)
 		whole, info := simtest.BackupOf(t, nodes[1])
 		for i := range whole {
-			_, err := quorumlock.InspectBackup(bytes.NewReader(whole[:i]))
+			_, err := backup.Inspect(bytes.NewReader(whole[:i]))
 			require.ErrorIs(t, err, quorumlock.ErrBackup, "first %d bytes", i)
 			b := bytes.Clone(whole)
 			b[i] ^= 1 << (i % 8)
-			_, err = quorumlock.InspectBackup(bytes.NewReader(b))
+			_, err = backup.Inspect(bytes.NewReader(b))
 			require.True(t, errors.Is(err, quorumlock.ErrBackup) != errors.Is(err, quorumlock.ErrFormat), "byte %d: %v", i, err)
 		}
-		_, err = quorumlock.InspectBackup(bytes.NewReader(append(bytes.Clone(whole), 0)))
+		_, err = backup.Inspect(bytes.NewReader(append(bytes.Clone(whole), 0)))
 		require.ErrorIs(t, err, quorumlock.ErrBackup)
-		_, err = quorumlock.InspectBackup(strings.NewReader("something else altogether"))
+		_, err = backup.Inspect(strings.NewReader("something else altogether"))
 		require.ErrorIs(t, err, quorumlock.ErrBackup)
 		broken := errors.New("input/output error")
-		_, err = quorumlock.InspectBackup(iotest.ErrReader(broken))
+		_, err = backup.Inspect(iotest.ErrReader(broken))
 		require.ErrorIs(t, err, broken)
 		require.NotErrorIs(t, err, quorumlock.ErrBackup)
 
 		newer := bytes.Clone(whole)
 		newer[len("quorumlock backup\n")]++
-		_, err = quorumlock.InspectBackup(bytes.NewReader(newer))
+		_, err = backup.Inspect(bytes.NewReader(newer))
 		require.ErrorIs(t, err, quorumlock.ErrFormat)
 		require.NotErrorIs(t, err, quorumlock.ErrBackup)
 
 		// None of them bootstraps a cluster, and nothing is written.
-		again, err := quorumlock.InspectBackup(bytes.NewReader(whole))
+		again, err := backup.Inspect(bytes.NewReader(whole))
 		require.NoError(t, err)
 		require.Equal(t, info, again)
 		for want, b := range map[error][]byte{quorumlock.ErrBackup: whole[:len(whole)-1], quorumlock.ErrFormat: newer} {

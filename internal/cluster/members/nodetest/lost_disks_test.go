@@ -15,6 +15,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/testca"
@@ -168,7 +170,7 @@ func TestThreeLostDisksNeedAnOperator(t *testing.T) {
 		c.Stop(c.Nodes...)
 		file, err := os.Create(filepath.Join(t.TempDir(), "backup"))
 		require.NoError(t, err)
-		require.NoError(t, quorumlock.BackupDirectory(survivor, file))
+		require.NoError(t, backup.WriteDirectory(survivor, file))
 		require.NoError(t, file.Close())
 		for i := range c.Nodes {
 			c.Nodes[i].Options.Cluster, c.Nodes[i].Options.Restore = "restored", file.Name()
@@ -244,7 +246,7 @@ func TestReplacedDiskIsRefusedAndKept(t *testing.T) {
 		require.ErrorIs(t, err, quorumlock.ErrRemoved)
 		require.ErrorContains(t, err, "and restart")
 		c.Nodes[1].Stop()
-		info, err := quorumlock.InspectDirectory(old)
+		info, err := datadir.Inspect(old)
 		require.NoError(t, err)
 		require.Equal(t, uint64(2), info.Replica)
 	})

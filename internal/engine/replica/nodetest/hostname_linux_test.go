@@ -15,6 +15,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/cluster/backup"
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -88,7 +90,7 @@ func TestHostInPlaceOfTheHostname(t *testing.T) {
 		refused("pod-b", "", `set Options.Host to "pod-a"`)
 		refused("pod-b", "payments-1", `belongs to host "pod-a", but this host is "payments-1"`)
 		testenv.Eventually(t, "a snapshot", func() bool { // Close does not wait for one
-			found, err := quorumlock.InspectDirectory(o.Dir)
+			found, err := datadir.Inspect(o.Dir)
 			require.NoError(t, err)
 			if found.Groups[0].Snapshot == 0 {
 				require.NoError(t, use("pod-a", ""))
@@ -105,14 +107,14 @@ func TestHostInPlaceOfTheHostname(t *testing.T) {
 		homes, err := filepath.Glob(filepath.Join(o.Dir, "engine", "pod-*"))
 		require.NoError(t, err)
 		require.Equal(t, []string{filepath.Join(o.Dir, "engine", "pod-a")}, homes)
-		info, err := quorumlock.InspectDirectory(o.Dir)
+		info, err := datadir.Inspect(o.Dir)
 		require.NoError(t, err)
 		require.Equal(t, "pod-a", info.Hostname)
 		require.NotZero(t, info.Groups[0].Snapshot)
-		backup, err := os.Create(filepath.Join(t.TempDir(), "backup"))
+		file, err := os.Create(filepath.Join(t.TempDir(), "backup"))
 		require.NoError(t, err)
-		require.NoError(t, quorumlock.BackupDirectory(o.Dir, backup))
-		require.NoError(t, backup.Close())
+		require.NoError(t, backup.WriteDirectory(o.Dir, file))
+		require.NoError(t, file.Close())
 
 		// Where the hostname is still that of the first start, it may be named otherwise.
 		last, o.Dir = 0, c.NewDir()

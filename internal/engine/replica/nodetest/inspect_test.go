@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/engine/datadir"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -21,7 +22,7 @@ func TestInspectDirectory(t *testing.T) {
 		simtest.GoesOn(t, c.ByID())
 		dir := c.Replica(2).Options.Dir
 		var was quorumlock.Status
-		var info quorumlock.DirectoryInfo
+		var info datadir.DirectoryInfo
 		testenv.Eventually(t, "a log that was compacted", func() bool { // Close does not wait for that
 			n := c.Replica(2)
 			for range 60 {
@@ -29,13 +30,13 @@ func TestInspectDirectory(t *testing.T) {
 				require.NoError(t, err)
 				require.NoError(t, h.Release(simtest.Soon(t)))
 			}
-			_, err := quorumlock.InspectDirectory(dir)
+			_, err := datadir.Inspect(dir)
 			require.ErrorIs(t, err, quorumlock.ErrDirectory)
 			require.ErrorContains(t, err, "in use")
 			was = n.Status()
 			c.StopReplicas(2)
 			files := c.Replica(2).Files()
-			info, err = quorumlock.InspectDirectory(dir)
+			info, err = datadir.Inspect(dir)
 			require.NoError(t, err)
 			require.Equal(t, files, c.Replica(2).Files())
 			compacted := info.Groups[0].First > 1
@@ -55,9 +56,9 @@ func TestInspectDirectory(t *testing.T) {
 		require.NotZero(t, g.Snapshot)
 		require.LessOrEqual(t, g.First, g.Snapshot+1, "nothing is missing in between")
 		require.FileExists(t, g.SnapshotFile)
-		_, err := quorumlock.InspectDirectory(t.TempDir())
+		_, err := datadir.Inspect(t.TempDir())
 		require.ErrorIs(t, err, quorumlock.ErrDirectory)
-		_, err = quorumlock.InspectDirectory(filepath.Join(t.TempDir(), "nowhere"))
+		_, err = datadir.Inspect(filepath.Join(t.TempDir(), "nowhere"))
 		require.ErrorIs(t, err, quorumlock.ErrDirectory)
 	})
 }
