@@ -187,7 +187,7 @@ func (dc *dashboardClient) call(ctx context.Context, method string, base *url.UR
 	if err != nil {
 		return fmt.Errorf("%s: %w", base.Redacted(), err)
 	}
-	if err := json.Unmarshal(typed.Text(body), into); err != nil { // tolerates a byte-order mark and UTF-16
+	if err := json.Unmarshal(body, into); err != nil {
 		return fmt.Errorf("%s: not a quorumlock dashboard: %w%s", base.Redacted(), err, pathHint(base))
 	}
 	return nil

@@ -1,17 +1,15 @@
 // Package typed cleans up hand-typed input: text that people type, paste or save. The name has nothing to do with Go
 // types. The package tolerates quotes that no shell removed, Windows line endings and byte-order marks, and URLs
 // without a scheme.
-//
-// Package remote, which is released as a separate module, imports it, so it must stay backward compatible.
 package typed
 
 import (
-	"bytes"
-	"encoding/binary"
 	"fmt"
 	"strings"
 	"unicode"
-	"unicode/utf16"
+
+	textunicode "golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 const byteOrderMark = "\uFEFF"
@@ -55,20 +53,8 @@ func Bool(s string) (bool, error) {
 }
 
 // Text returns the content of a text file as UTF-8 without a byte-order mark. It decodes UTF-16 that starts with a
-// byte-order mark, which Windows PowerShell writes.
+// byte-order mark, which Windows PowerShell writes. Malformed UTF-16 becomes U+FFFD, and malformed UTF-8 stays as it is.
 func Text(b []byte) []byte {
-	var order binary.ByteOrder
-	switch {
-	case len(b)%2 == 0 && bytes.HasPrefix(b, []byte{0xFF, 0xFE}):
-		order = binary.LittleEndian
-	case len(b)%2 == 0 && bytes.HasPrefix(b, []byte{0xFE, 0xFF}):
-		order = binary.BigEndian
-	default:
-		return bytes.TrimPrefix(b, []byte(byteOrderMark))
-	}
-	units := make([]uint16, 0, len(b)/2)
-	for i := 2; i < len(b); i += 2 {
-		units = append(units, order.Uint16(b[i:]))
-	}
-	return []byte(string(utf16.Decode(units)))
+	text, _, _ := transform.Bytes(textunicode.BOMOverride(transform.Nop), b) // these decoders accept any input
+	return text
 }

@@ -38,7 +38,8 @@ func TestText(t *testing.T) {
 	for _, input := range []string{"{é", "\uFEFF{é", "\xFF\xFE{\x00\xE9\x00", "\xFE\xFF\x00{\x00\xE9"} {
 		require.Equal(t, "{é", string(typed.Text([]byte(input))), "%q", input)
 	}
-	require.Equal(t, "\xFF\xFE{", string(typed.Text([]byte("\xFF\xFE{"))), "half a code unit")
+	require.Equal(t, "\uFFFD", string(typed.Text([]byte("\xFF\xFE{"))), "half a code unit")
+	require.Equal(t, "\xE9", string(typed.Text([]byte("\xE9"))), "the caller must be able to refuse Latin-1")
 }
 
 func TestURL(t *testing.T) {

@@ -46,17 +46,19 @@ var (
 	letterOrDigit = regexp.MustCompile(`[\pL\pN]`)
 )
 
-func split(text string) (all []string, err error) {
+func split(raw string) (all []string, err error) {
 	// typed.PEM handles the encodings of any text file.
-	text = typed.Value(string(typed.PEM([]byte(text))))
+	text := typed.Value(string(typed.PEM([]byte(raw))))
 	if isInBrackets(text) { // as JSON and Helm print a list
 		text = strings.TrimSpace(text[1 : len(text)-1])
 	}
 	isBinary := func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) }
+	// A replacement character that stands for malformed UTF-16 must not become a part of the secret.
+	isMalformed := !utf8.ValidString(raw) && strings.ContainsRune(text, utf8.RuneError)
 	switch {
 	case text == "":
 		return nil, errors.New("is empty")
-	case !utf8.ValidString(text) || strings.ContainsFunc(text, isBinary):
+	case isMalformed || strings.ContainsFunc(text, isBinary):
 		return nil, errors.New("is not text, as when a Kubernetes Secret has it under data instead of stringData")
 	}
 	hasSeveralLines := strings.Contains(text, "\n")

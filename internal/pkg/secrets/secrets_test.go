@@ -84,6 +84,7 @@ func TestRefusals(t *testing.T) {
 		"/nonexistent/secrets/quorumlock/peer-secret":                     "looks like a path",
 		"[" + first + "]\n[" + second + "]":                               "must contain only secrets",
 		first + "\xff":                                                    "is not text",
+		asPowerShellSaves(first) + "\n":                                   "is not text",
 		first + "\x00":                                                    "is not text",
 		"$(openssl rand -base64 32)":                                      "not expanded",
 		first + ",$(NEW_SECRET)":                                          "not expanded",
