@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/hostport"
 )
 
 // Without returns the addresses that are not among the others, which must be sorted.
@@ -30,4 +32,5 @@ func IPOf(address string) netip.Addr {
 	return parsed.Addr()
 }
 
-func IsLoopback(address string) bool { return IPOf(address).IsLoopback() }
+// IsLoopback reports whether only this machine can reach address.
+func IsLoopback(address string) bool { return hostport.IsLoopback(address) }
