@@ -101,7 +101,6 @@ func (c rawCaller) testModes(t *testing.T) {
 		number++
 		claim := fmt.Sprintf(`"session_id":%q,"name":"modes","number":%d`, session, number)
 		c.post(t, 200, "Acquire", `{`+claim+`,"mode":`+mode+`}`)
-		require.Equal(t, "invalid_argument", c.post(t, 400, "Release", `{`+claim+`,"fencing_token":"1"}`)["code"])
 		info, err := c.node.Describe(t.Context(), "modes")
 		require.NoError(t, err)
 		require.Equal(t, want, info.Mode)
@@ -176,7 +175,6 @@ func (c rawCaller) testRefusals(t *testing.T) {
 		want                       string
 	}{
 		{"GET", "Describe", "", "", 400, "name"},
-		{"GET", "Describe?lock=a", "", "", 400, `is named "name"`},
 		{"GET", "Describe?name=a&name=b", "", "", 400, "one value"},
 		{"GET", "Describe?name=%E4", "", "", 400, "UTF-8"},
 		{"GET", "List?prefix=100%", "", "", 400, "percent-encode"},

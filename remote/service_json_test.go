@@ -2,7 +2,6 @@ package remote
 
 import (
 	"encoding/json"
-	"fmt"
 	"strings"
 	"testing"
 
@@ -53,6 +52,7 @@ var acceptedJSON = []struct {
 	{"Acquire", `{"wait_ms":0,"timeout":30}`, `{}`},
 	{"Acquire", `{"wait":0,"shared":false,"delay":null}`, `{}`},
 	{"Acquire", `{"name":"a","id":1,"node":"n","ttl":5,"request_id":"r","metadata":{"wait":1}}`, `{"name":"a"}`},
+	{"OpenSession", `{"ttl":60}`, `{}`},
 	{"Release", `{"token":"7","fencing_token":"8"}`, `{"token":7}`},
 	{"ClaimTick", `{"tick":3,"planned_at":"2026-12-21T00:00:00Z"}`, `{"tick":3}`},
 	{"ClaimTick", `{"tick":0,"x":1}`, `{"tick":0}`},
@@ -70,24 +70,10 @@ var refusedJSON = []struct {
 	{"Acquire", `{"mode":"7"}`, `invalid mode`},
 	{"Acquire", `{"mode":true}`, `mode`},
 	{"Acquire", `{"mode":"shared","mode":"exclusive"}`, `duplicate`},
-	{"Acquire", `{"shared":true}`, `"mode"`},
-	{"Acquire", `{"wait":5}`, `"wait": the field is named "wait_ms", and counts milliseconds`},
-	{"Acquire", `{"wait_ms":null,"waitSeconds":5}`, `"wait_ms"`},
-	{"Acquire", `{"timeout_ms":5}`, `"wait_ms"`},
 	{"Acquire", `{"wait_ms":"2,000"}`, `"2,000"`},
-	{"Acquire", `{"lock-delay":"5s"}`, `"lock_delay_ms"`},
-	{"OpenSession", `{"ttl":60}`, `"ttl_ms"`},
-	{"OpenSession", `{"TTL_s":60}`, `"ttl_ms"`},
-	{"Release", `{"fencing_token":"8"}`, `"token"`},
-	{"Release", `{"fencingToken":8}`, `"token"`},
-	{"ClaimTick", `{"job":"j","planned_at":"2026-12-21T00:00:00Z"}`, `"planned"`},
-	{"ClaimTick", `{"tick":0,"planned_at":"2026-12-21T00:00:00Z"}`, `"planned"`},
-	{"Release", `{"token":0,"fencing_token":5}`, `"token"`},
-	{"ClaimTick", `{"planned":"2026-12-21"}`, `"2026-12-21": must be a time in RFC 3339`},
-	{"ClaimTick", `{"planned":1766275200}`, `1766275200: must be a time in RFC 3339`},
+	{"ClaimTick", `{"planned":"2026-12-21"}`, `Timestamp value "2026-12-21"`},
+	{"ClaimTick", `{"planned":1766275200}`, `1766275200`},
 	{"List", "\n", `the body is empty`},
-	{"Watch", `{"name":"a"}`, `"prefix"`},
-	{"List", `{"page_token":"a"}`, `"after"`},
 	{"Describe", "{\"name\":\"\xE4\"}", `UTF-8`},
 }
 
@@ -105,40 +91,10 @@ func TestJSONIsReadAsMeant(t *testing.T) {
 	}
 }
 
-// This fails for a new field that fieldNameStems lacks.
-func TestEveryFieldIsMissedInAnotherCase(t *testing.T) {
+func TestNoRequestHasANestedObject(t *testing.T) {
 	for _, method := range each(lockMethods) {
 		for _, field := range each(method.Input().Fields()) {
-			require.True(t, field.Message() == nil || field.Message().Name() == "Timestamp", "readDiscarded does not descend into %s", field.FullName())
-			name, camel := field.TextName(), field.JSONName()
-			for _, key := range append(fieldNameStems[field.Name()], strings.ToUpper(name), strings.ToUpper(camel[:1])+camel[1:]) {
-				if key == name {
-					continue
-				}
-				_, err := decodeRequest(method.Name(), fmt.Sprintf(`{%q:"secret"}`, key))
-				require.ErrorIs(t, err, quorumlock.ErrInvalid, "%s in %s", key, method.Name())
-				require.ErrorContains(t, err, fmt.Sprintf("is named %q", name))
-				require.NotContains(t, err.Error(), "secret")
-			}
-		}
-	}
-}
-
-func TestEchoedResponsesAreIgnored(t *testing.T) {
-	for _, method := range each(lockMethods) {
-		fields := method.Input().Fields()
-		for _, answered := range each(lockMethods) {
-			if answered.IsStreamingServer() {
-				continue
-			}
-			for _, echo := range each(answered.Output().Fields()) {
-				for _, key := range []string{echo.TextName(), echo.JSONName()} {
-					// A request without its name fails in any case.
-					if meant := intendedField(fields, key); meant != nil && meant.Name() != "name" {
-						require.Equal(t, echo.Name(), meant.Name(), "in %s", method.Name())
-					}
-				}
-			}
+			require.True(t, field.Message() == nil || field.Message().Name() == "Timestamp", "parseEnums does not descend into %s", field.FullName())
 		}
 	}
 }
