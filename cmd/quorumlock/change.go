@@ -45,7 +45,7 @@ func (t *tool) forceRelease() func(context.Context, []string) error {
 	runAction := t.addAdminFlags()
 	return func(ctx context.Context, args []string) error {
 		if len(args) == 1 {
-			return fmt.Errorf("%w: which hold? quorumlock lock %s shows the tokens", errUsage, shellQuote(args[0]))
+			return fmt.Errorf("%w: which hold? quorumlock lock NAME shows the tokens", errUsage)
 		}
 		return runAction(ctx, forceReleaseAction, args)
 	}

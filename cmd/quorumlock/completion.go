@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
 // completionHelperCommand is the hidden subcommand that the shell completion scripts run, followed by the words of the
@@ -29,7 +30,7 @@ func (t *tool) completion() func(context.Context, []string) error {
 		}
 		script, err := scripts.ReadFile("completion/quorumlock." + shell)
 		if err != nil {
-			return fmt.Errorf("%w: unsupported shell %q: use bash, fish or zsh", errUsage, shell)
+			return fmt.Errorf("%w: unsupported shell %s: use bash, fish or zsh", errUsage, typed.Quote(shell))
 		}
 		_, err = t.out.Write(script)
 		return err

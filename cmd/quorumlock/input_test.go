@@ -69,9 +69,9 @@ func TestRepeatedFlags(t *testing.T) {
 		require.Contains(t, all[0].Error, "404")
 		require.Equal(t, uint64(1), all[1].Replica)
 
-		code, _, errs = tried(t, "locks", "-limit", "1", "-url", s.URL, "-json", "prefix", "-json", "-limit", "2")
-		require.Zero(t, code)
-		require.Equal(t, `warning: -limit takes one value: "2" replaces "1"`+"\n", errs)
+		code, _, errs = tried(t, "locks", "-limit", "-1", "-url", s.URL, "-json", "prefix", "-json", "-limit", "2")
+		require.Zero(t, code, "the last -limit counts")
+		require.Empty(t, errs)
 	})
 }
 

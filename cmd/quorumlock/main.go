@@ -18,6 +18,7 @@ import (
 	"syscall"
 
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
 // Exit codes. "run" passes on the exit code of its child, and uses only the last five for its own failures. Those
@@ -98,20 +99,13 @@ func findCommand(name string) int {
 // withCommandFirst moves the subcommand in front of any flags that precede it. It recognizes only the flags that most
 // commands share.
 func withCommandFirst(args []string) []string {
-	moved, _ := moveCommand(args)
-	return moved
-}
-
-// moveCommand is like withCommandFirst, but also returns an error if one of the leading flags has an invalid value.
-func moveCommand(args []string) ([]string, error) {
 	t := &tool{flags: flag.NewFlagSet("", flag.ContinueOnError)}
 	t.addAdminFlags() // the shared flags, such as -url, -json and -reason
-	p := newFlagParser(t.flags, io.Discard)
-	if p.Parse(args) != nil || p.NArg() == 0 {
-		return args, p.badValue
+	if parseFlags(t.flags, args) != nil || t.flags.NArg() == 0 {
+		return args
 	}
-	at := len(args) - p.NArg()
-	return slices.Concat(args[at:at+1], args[:at], args[at+1:]), nil
+	at := len(args) - t.flags.NArg()
+	return slices.Concat(args[at:at+1], args[:at], args[at+1:])
 }
 
 func main() {
@@ -136,11 +130,7 @@ func dispatch(ctx context.Context, args []string, out, errs io.Writer) int {
 		usage(errs)
 		return exitUsage
 	}
-	args, err := moveCommand(args)
-	if err != nil {
-		fmt.Fprintf(errs, "quorumlock: %s: %s\n", errUsage, api.Printable(hideKeys(err.Error(), args...)))
-		return exitUsage
-	}
+	args = withCommandFirst(args)
 	switch args[0] {
 	case "help", "-h", "-help", "--help":
 		if len(args) == 1 {
@@ -156,11 +146,11 @@ func dispatch(ctx context.Context, args []string, out, errs io.Writer) int {
 	}
 	at := findCommand(args[0])
 	if strings.HasPrefix(args[0], "-") {
-		fmt.Fprintf(errs, "quorumlock: the command must come before %s; see quorumlock help\n", hideKeys(fmt.Sprintf("%q", args[0]), args[0]))
+		fmt.Fprintf(errs, "quorumlock: the command must come before %s; see quorumlock help\n", typed.Quote(args[0]))
 		return exitUsage
 	}
 	if at < 0 {
-		fmt.Fprintf(errs, "quorumlock: unknown command %s; see quorumlock help\n", hideKeys(fmt.Sprintf("%q", args[0]), args[0]))
+		fmt.Fprintf(errs, "quorumlock: unknown command %s; see quorumlock help\n", typed.Quote(args[0]))
 		return exitUsage
 	}
 	return runCommand(ctx, commands[at], args[1:], out, errs)
@@ -198,7 +188,7 @@ func runCommand(ctx context.Context, c command, args []string, out, errs io.Writ
 		if code == exitFailed {
 			code = exitUsage
 		}
-		fmt.Fprintf(errs, "quorumlock %s: %s; see quorumlock help %[1]s\n", c.name, api.Printable(hideKeys(err.Error(), args...)))
+		fmt.Fprintf(errs, "quorumlock %s: %s; see quorumlock help %[1]s\n", c.name, api.Printable(err.Error()))
 	case err != nil:
 		fmt.Fprintf(errs, "quorumlock: %s\n", api.Printable(strings.TrimPrefix(err.Error(), "quorumlock: ")))
 	}
@@ -209,17 +199,15 @@ func runCommand(ctx context.Context, c command, args []string, out, errs io.Writ
 // parsing also stops at the name of the child command, which has its own flags.
 func (t *tool) parseArgs(args []string) (positional []string, err error) {
 	isRun := t.flags.Name() == "run"
-	p := newFlagParser(t.flags, t.errOut)
 	for {
-		switch err := p.Parse(args); {
-		case errors.Is(err, flag.ErrHelp):
+		switch err := parseFlags(t.flags, args); {
+		case err == nil:
+		case isRun && errors.Is(err, errUsage):
+			return nil, &exitError{exitNotStarted, err}
+		default:
 			return nil, err
-		case err != nil && isRun:
-			return nil, &exitError{exitNotStarted, fmt.Errorf("%w: %w", errUsage, err)}
-		case err != nil:
-			return nil, fmt.Errorf("%w: %w", errUsage, err)
 		}
-		rest := p.Args()
+		rest := t.flags.Args()
 		flags := args[:len(args)-len(rest)]
 		if len(rest) == 0 || isRun && len(positional) == 1 || len(flags) > 0 && flags[len(flags)-1] == "--" {
 			return append(positional, rest...), nil
@@ -249,7 +237,7 @@ environment: QUORUMLOCK_URL=http://10.0.0.1:8080/quorumlock/,http://10.0.0.2:808
 // rejectArgs returns a usage error if there are any arguments.
 func rejectArgs(args []string) error {
 	if len(args) > 0 {
-		return fmt.Errorf("%w: unexpected argument %q", errUsage, args[0])
+		return fmt.Errorf("%w: unexpected argument %s", errUsage, typed.Quote(args[0]))
 	}
 	return nil
 }

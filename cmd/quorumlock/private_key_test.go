@@ -39,7 +39,11 @@ func TestPrivateKeyInABadCommandLineIsNotShown(t *testing.T) {
 	key := string(pem)
 	lines := strings.Split(key, "\n")[1:3]
 	for _, args := range [][]string{
-		{"status", "-key", key, "-key", "tls.key"},
+		{"status", "-timeout", key},
+		{"status", "-json=" + key},
+		{"status", "-" + lines[1]},
+		{"status", "-url", "/" + lines[1] + "%"},
+		{"completion", lines[1]},
 		{"status", "-cert", "-key", key},
 		{"status", "-key", lines[0], lines[1]},
 		{"-key", lines[0], lines[1], "status"},

@@ -49,7 +49,7 @@ func Bool(s string) (bool, error) {
 	case "0", "f", "false", "n", "no", "off":
 		return false, nil
 	}
-	return false, fmt.Errorf("%.64q must be 1, true, yes or on, or 0, false, no or off", s)
+	return false, fmt.Errorf("%s must be 1, true, yes or on, or 0, false, no or off", Quote(s))
 }
 
 // Text returns the content of a text file as UTF-8 without a byte-order mark. It decodes UTF-16 that starts with a

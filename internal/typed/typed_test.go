@@ -1,6 +1,7 @@
 package typed_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -32,6 +33,12 @@ func TestBool(t *testing.T) {
 	}
 	_, err := typed.Bool("maybe")
 	require.ErrorContains(t, err, `"maybe" must be 1, true`)
+}
+
+func TestQuoteOmitsWhatCouldBeASecret(t *testing.T) {
+	secret := strings.Repeat("s", typed.MinSecretLen)
+	require.Equal(t, "(32 bytes, not shown)", typed.Quote(secret))
+	require.Equal(t, `"`+secret[1:]+`"`, typed.Quote(secret[1:]))
 }
 
 func TestText(t *testing.T) {

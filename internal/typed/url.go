@@ -20,10 +20,10 @@ func URL(s, defaultScheme string) (*url.URL, error) {
 	// "http:/host" and "http//host" have a mistyped scheme, not a host named http.
 	mistyped := err == nil && full != s && u.Port() == "" && isHTTP(strings.ToLower(u.Hostname()))
 	if strings.Contains(s, "@") && (err != nil || hasTruncatedPassword(full)) {
-		return nil, fmt.Errorf("%q must be host:port, or a URL with http or https, with its credentials percent-encoded", withoutCredentials(s))
+		return nil, fmt.Errorf("%s must be host:port, or a URL with http or https, with its credentials percent-encoded", Quote(withoutCredentials(s)))
 	}
 	if err != nil || mistyped || u.Host == "" || strings.HasSuffix(u.Host, ":") && full != s || !isHTTP(u.Scheme) {
-		return nil, fmt.Errorf("%q must be host:port, or a URL with http or https", withoutCredentials(s))
+		return nil, fmt.Errorf("%s must be host:port, or a URL with http or https", Quote(withoutCredentials(s)))
 	}
 	host, zone, zoned := strings.Cut(u.Host, "%") // an IPv6 zone (interface name) keeps its case
 	if u.Host = strings.ToLower(host); zoned {

@@ -16,7 +16,7 @@ import (
 
 const (
 	// MinLen is the least number of characters in a secret. Whoever records a handshake can test guesses offline.
-	MinLen = 32
+	MinLen = typed.MinSecretLen
 	// Max is the most secrets that a process may have. A rotation needs two.
 	Max = 8
 
