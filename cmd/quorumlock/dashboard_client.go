@@ -26,6 +26,9 @@ const (
 	maxResponseSize = 256 << 20 // bytes
 )
 
+// urlAdvice ends the error for a server that is no dashboard.
+const urlAdvice = ". The URL must include the dashboard's path, as in http://HOST:8080/quorumlock/"
+
 // dial connects to a dashboard. Tests replace it with a simulated network.
 var dial = (&net.Dialer{Timeout: 5 * time.Second, KeepAlive: 15 * time.Second}).DialContext
 
@@ -126,7 +129,7 @@ func (dc *dashboardClient) send(ctx context.Context, method string, base *url.UR
 	}
 	resp, err := dc.client.Do(r)
 	if err != nil {
-		return nil, fmt.Errorf("%w%s", err, hangUpHint(base, err))
+		return nil, err
 	}
 	if resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusAccepted {
 		return resp, nil
@@ -140,8 +143,8 @@ func (dc *dashboardClient) send(ctx context.Context, method string, base *url.UR
 		reason += ": " + errBody.Error
 	}
 	hint := ""
-	if errBody.Error == "" || resp.StatusCode == http.StatusNotFound { // a dashboard finds all that the tool asks for
-		hint = statusHint(base, resp.StatusCode, text)
+	if resp.StatusCode == http.StatusNotFound { // a dashboard finds all that the tool asks for
+		hint = urlAdvice
 	}
 	needsCredentials := resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden
 	if needsCredentials && len(dc.headers) == 0 && base.User == nil {
@@ -188,7 +191,7 @@ func (dc *dashboardClient) call(ctx context.Context, method string, base *url.UR
 		return fmt.Errorf("%s: %w", base.Redacted(), err)
 	}
 	if err := json.Unmarshal(body, into); err != nil {
-		return fmt.Errorf("%s: not a quorumlock dashboard: %w%s", base.Redacted(), err, pathHint(base))
+		return fmt.Errorf("%s: not a quorumlock dashboard: %w%s", base.Redacted(), err, urlAdvice)
 	}
 	return nil
 }
