@@ -297,7 +297,7 @@ func (env environment) directory() (string, error) {
 func (env environment) path(name string) (string, error) {
 	path, err := expandPath(env.value(name))
 	if err != nil {
-		return "", fmt.Errorf("%s%s is %q: %w", prefix, name, env.literal(name), err)
+		return "", fmt.Errorf("%s%s: %w", prefix, name, err) // without the value, which may be a key or a secret
 	}
 	return path, nil
 }
@@ -306,13 +306,7 @@ func (env environment) path(name string) (string, error) {
 func (env environment) tlsFiles() (*quorumlock.TLSFiles, error) {
 	var paths, missing []string
 	for _, name := range []string{"TLS_CERT", "TLS_KEY", "TLS_CA"} {
-		if strings.Contains(env.literal(name), "-----BEGIN") { // an error that quotes the path would leak the key
-			return nil, fmt.Errorf("%s%s contains PEM: it must be the path of a file", prefix, name)
-		}
 		path, err := env.path(name)
-		if err != nil && typed.MayBeKey(env.literal(name)) { // err quotes the value
-			return nil, fmt.Errorf("%s%s looks like a key or a certificate: it must be the path of a file", prefix, name)
-		}
 		if err != nil {
 			return nil, err
 		}

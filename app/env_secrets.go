@@ -34,13 +34,10 @@ func (env environment) setSecrets(o *quorumlock.Options) (err error) {
 	if value == "" {
 		return nil
 	}
-	if o.AllowPlaintext, err = typed.Bool(value); err == nil {
-		return nil
+	if o.AllowPlaintext, err = typed.Bool(value); err != nil {
+		return fmt.Errorf("QUORUMLOCK_ALLOW_PLAINTEXT: %w", err)
 	}
-	if len(value) >= secrets.MinLen { // err quotes the value, which may be the secret
-		return fmt.Errorf("QUORUMLOCK_ALLOW_PLAINTEXT has %d characters: it must be true or false", len(value))
-	}
-	return fmt.Errorf("QUORUMLOCK_ALLOW_PLAINTEXT: %w", err)
+	return nil
 }
 
 // isSet reports whether a variable is set, even if it is empty. An empty secret usually comes from another variable that
@@ -79,23 +76,19 @@ func parseSecrets(source, text string) ([]string, error) {
 }
 
 func (env environment) readSecretFile() ([]string, error) {
-	value := env.value("SECRET_FILE")
-	if value == "" {
+	if env.value("SECRET_FILE") == "" {
 		return nil, errors.New("QUORUMLOCK_SECRET_FILE is empty: it must be the path of a file that contains the secret. " + secrets.Advice)
 	}
 	path, err := env.path("SECRET_FILE")
-	var text string
-	if err == nil {
-		text, err = readSmallFile(path)
+	if err != nil {
+		return nil, err
 	}
-	switch {
-	case err == nil:
-		return parseSecrets(fmt.Sprintf("the file %q of QUORUMLOCK_SECRET_FILE", path), text)
-	case len(value) >= secrets.MinLen && !secrets.LooksLikePath(value): // err quotes the value, and the cause that it wraps does not
-		return nil, fmt.Errorf("QUORUMLOCK_SECRET_FILE (%d characters, not shown) is not the path of a readable file: %w. "+
-			"If it is the secret itself, set QUORUMLOCK_SECRET instead", len(value), errors.Unwrap(err))
+	text, err := readSmallFile(path)
+	if err != nil { // a *fs.PathError, whose path may be the secret
+		return nil, fmt.Errorf("QUORUMLOCK_SECRET_FILE must be the path of a readable file: %w. "+
+			"If it is the secret itself, set QUORUMLOCK_SECRET instead", errors.Unwrap(err))
 	}
-	return nil, fmt.Errorf("QUORUMLOCK_SECRET_FILE: %w", err)
+	return parseSecrets(fmt.Sprintf("the file %q of QUORUMLOCK_SECRET_FILE", path), text)
 }
 
 func readSmallFile(path string) (string, error) {

@@ -3,6 +3,7 @@ package app_test
 import (
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -52,15 +53,14 @@ func TestBadSecretsInTheEnvironment(t *testing.T) {
 		{"QUORUMLOCK_SECRET", "$(THE_SECRET_OF_THE_PODS_OF_THIS_APP)", "not expanded"},
 		{"QUORUMLOCK_SECRET_FILE", secretFile(t, ""), "of QUORUMLOCK_SECRET_FILE is empty"},
 		{"QUORUMLOCK_SECRET_FILE", secretFile(t, string(make([]byte, 1<<17))), "too large"},
-		{"QUORUMLOCK_SECRET_FILE", missing, missing},
-		{"QUORUMLOCK_SECRET_FILE", "/nonexistent/secrets/quorumlock-secret.txt", "open /nonexistent/secrets/quorumlock-secret.txt"},
-		{"QUORUMLOCK_SECRET_FILE", "$CREDENTIALS_DIRECTORY/quorumlock-secret", `"$CREDENTIALS_DIRECTORY/quorumlock-secret": it has a stray quote`},
-		{"QUORUMLOCK_SECRET_FILE", "$" + oldSecret, "not shown) is not the path of a readable file: it has a stray quote"},
-		{"QUORUMLOCK_SECRET_FILE", "secret=" + oldSecret, "not shown"},
+		{"QUORUMLOCK_SECRET_FILE", missing, "QUORUMLOCK_SECRET_FILE must be the path of a readable file: " + syscall.ENOENT.Error()},
+		{"QUORUMLOCK_SECRET_FILE", "$CREDENTIALS_DIRECTORY/quorumlock-secret", "variable that no shell expanded"},
+		{"QUORUMLOCK_SECRET_FILE", "$" + oldSecret, "QUORUMLOCK_SECRET_FILE: it has a stray quote"},
+		{"QUORUMLOCK_SECRET_FILE", "secret=" + oldSecret, "set QUORUMLOCK_SECRET instead"},
 		{"QUORUMLOCK_SECRET_FILE", oldSecret, "set QUORUMLOCK_SECRET instead"},
 		{"QUORUMLOCK_SECRET_FILE", newSecret, "set QUORUMLOCK_SECRET instead"},
 		{"QUORUMLOCK_ALLOW_PLAINTEXT", "maybe", `QUORUMLOCK_ALLOW_PLAINTEXT: "maybe" must be`},
-		{"QUORUMLOCK_ALLOW_PLAINTEXT", oldSecret, "must be true or false"},
+		{"QUORUMLOCK_ALLOW_PLAINTEXT", oldSecret, "not shown) must be 1, true"},
 	} {
 		_, err := fromVariables(map[string]string{c.name: c.value})
 		require.ErrorIs(t, err, quorumlock.ErrOptions)

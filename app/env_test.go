@@ -176,16 +176,16 @@ func TestFromEnvSaysWhatIsWrong(t *testing.T) {
 		{vars{"MEMBERS": "", "PEERS": "app-2:7000, 1 = app-1:7000"}, `"1=app-1:7000" is not an address`},
 		{vars{"MEMBERS": "", "PEERS": "app-1:7000,app-3:7000"}, `QUORUMLOCK_ADDRESS "app-2:7000" is not in QUORUMLOCK_PEERS`},
 		{vars{"MEMBERS": "", "PEERS": "app-1:7000;app-2:7000"}, "separated by commas or white space"},
-		{vars{"RESTORE": "$HOME/ql.backup"}, `QUORUMLOCK_RESTORE is "$HOME/ql.backup"`},
+		{vars{"RESTORE": "$HOME/ql.backup"}, "QUORUMLOCK_RESTORE: it has a stray quote, or a ~user or variable"},
 		{vars{"DIR": `""`}, "QUORUMLOCK_DIR is not set"},
 		{vars{"DIR": `"/data`}, "stray quote"},
 		{vars{"DIR": `/data"`}, "stray quote"},
-		{vars{"DIR": "~anna/ql"}, `QUORUMLOCK_DIR is "~anna/ql"`},
+		{vars{"DIR": "~anna/ql"}, "QUORUMLOCK_DIR: it has a stray quote, or a ~user"},
 		{vars{"DIR": "$HOME/ql"}, "give an absolute path"},
 		{vars{"TLS_CERT": "tls.crt"}, "set QUORUMLOCK_TLS_KEY and QUORUMLOCK_TLS_CA too"},
 		{vars{"TLS_KEY": "tls.key", "TLS_CA": "ca.crt"}, "set QUORUMLOCK_TLS_CERT too"},
 		{vars{"TLS_CERT": "tls.crt", "DEV": "1", "ADDRESS": ""}, "set QUORUMLOCK_TLS_KEY"},
-		{vars{"TLS_KEY": "\"-----BEGIN PRIVATE KEY-----\nsecret"}, "QUORUMLOCK_TLS_KEY contains PEM"},
+		{vars{"TLS_KEY": "\"-----BEGIN PRIVATE KEY-----\nsecret"}, "QUORUMLOCK_TLS_KEY: it has a stray quote"},
 	} {
 		_, err := fromEnv(c.changes)
 		require.ErrorIs(t, err, quorumlock.ErrOptions, "%q", c.changes)

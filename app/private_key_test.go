@@ -16,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/cryptotest"
 
@@ -83,9 +84,7 @@ func TestPrivateKeyInOptionsIsNotShown(t *testing.T) {
 		for _, field := range []string{"Cert", "Key", "CA"} {
 			require.ErrorContains(t, err, "TLS."+field+": must be the path of a PEM file")
 		}
-		var pathErr *fs.PathError
-		require.ErrorAs(t, err, &pathErr)
-		requireOmits(t, pathErr.Path, key)
+		require.NotErrorAs(t, err, new(*fs.PathError), "a caller may unwrap the error and log it")
 	}
 }
 
@@ -100,7 +99,7 @@ func TestPrivateKeyInAVariableIsNotShown(t *testing.T) {
 				err = openError(t, *o.TLS)
 			}
 			requireOmits(t, err.Error()+logged.String(), key)
-			require.Regexp(t, `(?i)TLS.`+name+`.*must be the path of`, err.Error())
+			require.Regexp(t, `(?i)TLS.`+name+`: (must be the path of|it has a stray quote)`, err.Error())
 		}
 	}
 }
@@ -114,21 +113,8 @@ func TestPrivateKeyInTheWrongFileIsNotShown(t *testing.T) {
 	}
 }
 
-func TestWrongTLSPathIsShown(t *testing.T) {
-	for _, path := range []string{
-		"missing.key", "missing.key\n", "PRIVATE_KEY.pem", `C:\Program Files\Billing\new certificates\tls.key`,
-		"/missing/run/secrets/MIGRATION/production/europe/west1/billing/quorumlock/certificates/tlskey",
-		"/missing/docker/volumes/" + strings.Repeat("3fa9", 16) + "/_data/key",
-		filepath.Join(t.TempDir(), "key"),
-	} {
-		require.ErrorContains(t, openError(t, quorumlock.TLSFiles{Key: path}), "TLS.Key: open "+path)
-	}
-}
-
-func TestTLSPathThatLooksLikeAKeyIsRead(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "PRIVATE KEY")
-	require.NoError(t, os.WriteFile(path, nil, 0o600))
-	o, err := fromEnv(vars{"TLS_CERT": path, "TLS_KEY": path, "TLS_CA": path})
-	require.NoError(t, err)
-	require.ErrorContains(t, openError(t, *o.TLS), "it holds no certificate")
+func TestMissingTLSFileIsNamedByItsOption(t *testing.T) {
+	err := openError(t, quorumlock.TLSFiles{Key: "missing.key"})
+	require.ErrorContains(t, err, "TLS.Key: must be the path of a PEM file: "+syscall.ENOENT.Error())
+	require.NotContains(t, err.Error(), "missing.key")
 }
