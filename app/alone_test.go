@@ -2,6 +2,7 @@ package app_test
 
 import (
 	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -40,5 +41,22 @@ func TestLargerClusterDoesNotWarnOfOne(t *testing.T) {
 		}
 		require.True(t, log.Has("ready"))
 		require.False(t, log.Has("cluster of one"), log.String())
+	})
+}
+
+func TestOpenDoesNotRepeatTheWarningOfFromEnv(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		logged := captureLog(t)
+		o, err := fromEnv(vars{"DEV": "1", "ADDRESS": ""})
+		require.NoError(t, err)
+		o.Logger = slog.Default()
+		node := openInBubble(t, o)
+		require.NoError(t, node.Ready(t.Context()))
+		synctest.Wait()
+		require.NoError(t, node.Close())
+		require.Equal(t, 1, strings.Count(logged.String(), "cluster of one"), logged)
+		for line := range strings.Lines(logged.String()) {
+			require.Equal(t, 1, strings.Count(line, "logged_by=quorumlock"), line)
+		}
 	})
 }

@@ -71,9 +71,6 @@ import (
 // [how to change it]: https://github.com/quorumlock/quorumlock/blob/main/docs/DISCOVERY.md#a-fixed-list
 // [manual membership]: https://github.com/quorumlock/quorumlock/blob/main/docs/PEERS.md#manual-membership
 func FromEnv(getenv func(string) string) (quorumlock.Options, error) {
-	if err := checkSecretNames(os.Environ(), getenv); err != nil {
-		return quorumlock.Options{}, fmt.Errorf("%w: %w", quorumlock.ErrOptions, err)
-	}
 	warnUnknownVariables(os.Environ(), getenv)
 	env := environment(getenv)
 	o, err := env.options()
@@ -132,11 +129,6 @@ func (env environment) options() (o quorumlock.Options, err error) {
 	o = quorumlock.Options{
 		Listen: typed.Address(env.literal("LISTEN")), Zone: env.value("ZONE"), Owner: env.value("OWNER"),
 		Host: env.boundName("HOST"), Cluster: env.boundName("CLUSTER"),
-	}
-	if typed.HasUnexpandedVariable(o.Cluster) { // only a warning: a cluster may already run under this name
-		warn(fmt.Sprintf("quorumlock: QUORUMLOCK_CLUSTER contains a variable that was not expanded: %.128q. "+
-			"Kubernetes expands $(NAME) only if NAME comes earlier in env. Stop all processes before you correct the name", o.Cluster))
-		door.Overrides(&o).Warned.ClusterName = o.Cluster
 	}
 	if discover != "" {
 		err = env.setDiscover(&o, discover, address)

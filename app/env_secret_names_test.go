@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/app"
 )
 
@@ -18,30 +17,18 @@ func setEntry(t *testing.T, entry string) {
 	t.Setenv("QUORUMLOCK_DISCOVER", "app-peers:7000")
 }
 
-func TestASecretInTheNameOfItsVariableIsAnError(t *testing.T) {
-	for _, start := range []string{"QUORUMLOCK_SECRET:", "QUORUMLOCK_SECRET: ", "QUORUMLOCK_SECRET ", "QUORUMLOCK_SECRET =", `"QUORUMLOCK_SECRET":"`, "QUORUMLOCK_SECRET_FILE:"} {
-		for _, value := range []string{oldSecret, oldSecret + "," + oldSecret} {
-			t.Run(start, func(t *testing.T) {
-				setEntry(t, start+value)
-				log := captureLog(t)
-				_, err := app.FromEnv(os.Getenv)
-				require.ErrorIs(t, err, quorumlock.ErrOptions)
-				require.ErrorContains(t, err, "is followed by a colon or a space")
-				require.NotContains(t, err.Error()+log.String(), oldSecret[:8])
-			})
-		}
-	}
-}
-
 func TestAWarningOmitsASecretInAnUnknownName(t *testing.T) {
-	for _, start := range []string{"QUORUMLOCK_SECRETS:", "QUORUMLOCK_PASSWORD ", "QUORUMLOCK_SECRET", "QUORUMLOCK_KEY"} {
-		for _, value := range []string{oldSecret, oldSecret[1:]} {
+	for _, start := range []string{
+		"QUORUMLOCK_SECRET:", "QUORUMLOCK_SECRET: ", "QUORUMLOCK_SECRET ", "QUORUMLOCK_SECRET =", `"QUORUMLOCK_SECRET":"`, "QUORUMLOCK_SECRET_FILE:",
+		"QUORUMLOCK_SECRETS:", "QUORUMLOCK_PASSWORD ", "QUORUMLOCK_SECRET", "QUORUMLOCK_KEY",
+	} {
+		for _, value := range []string{oldSecret, oldSecret[1:], oldSecret + "," + oldSecret} {
 			t.Run(start, func(t *testing.T) {
 				setEntry(t, start+value)
 				log := captureLog(t)
 				_, err := app.FromEnv(os.Getenv)
 				require.NoError(t, err)
-				require.Contains(t, log.String(), "is unknown and ignored")
+				require.Regexp(t, `unknown and ignored: .*(not shown|QUORUMLOCK_SECRET )`, log.String())
 				require.NotContains(t, log.String(), oldSecret[2:10])
 			})
 		}

@@ -6,8 +6,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"regexp"
-	"strings"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/pkg/secrets"
@@ -45,26 +43,6 @@ func (env environment) setSecrets(o *quorumlock.Options) (err error) {
 func (env environment) isSet(name string) bool {
 	value, isSet := os.LookupEnv(prefix + name)
 	return env(prefix+name) != "" || isSet && value == ""
-}
-
-// misspelledSecret matches an entry of the environment in which a colon or a space follows the name of a variable
-// for the secret. A colon in a list of Compose gives such an entry, because base64 ends with an equals sign.
-var misspelledSecret = regexp.MustCompile(`(?i)^\W*(QUORUMLOCK_SECRET(?:_FILE)?)["']?[:\s]`)
-
-// checkSecretNames returns an error for an entry that matches misspelledSecret. The process would otherwise run
-// without authentication.
-func checkSecretNames(environ []string, getenv func(string) string) error {
-	for _, entry := range environ {
-		match := misspelledSecret.FindStringSubmatch(entry)
-		if match == nil {
-			continue
-		}
-		name, value, _ := strings.Cut(entry, "=")
-		if getenv(name) == value { // or else the caller takes its options from another source
-			return fmt.Errorf("%s is followed by a colon or a space, and so is not set: write %[1]s=VALUE", match[1])
-		}
-	}
-	return nil
 }
 
 func parseSecrets(source, text string) ([]string, error) {

@@ -32,7 +32,6 @@ type Overrides struct {
 
 // Warned records the warnings that app.FromEnv has logged, so that Open does not repeat them.
 type Warned struct {
-	ClusterName  string // the name that contains an unexpanded variable
 	ClusterOfOne bool
 }
 

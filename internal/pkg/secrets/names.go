@@ -54,9 +54,6 @@ var (
 		`\b[a-z]{2,}\d?://`,                                          // a URL
 	}, "|"))
 
-	// A path without the characters that could separate a name from a secret.
-	pathCharacters = regexp.MustCompile(`^(?:[A-Za-z]:)?[\pL\d_.~$%(){}/\\-]+$`)
-
 	// The name ahead of a value, or the first directories of a path.
 	leadingName = longest(`^(?:[<{]?["']?|[$@]|~?/|\.\.?/|[A-Z]:\\)` + name + `["']? ?[:=/\\]`)
 	// Encoded values with nothing but names and delimiters around them.
@@ -84,11 +81,6 @@ func beginsWithName(text string) bool {
 		return len(leadingName.FindString(text)) >= minNameLenInBase64
 	}
 	return len(leadingName.FindString(text)) >= minNameLen
-}
-
-// LooksLikePath reports whether text is a path and no secret, so that an error may show it.
-func LooksLikePath(text string) bool {
-	return beginsWithDirectory(text) || pathCharacters.MatchString(text) && beginsWithName(text)
 }
 
 // beginsWithDirectory reports whether text begins with a directory that exists. A slash alone shows nothing, because

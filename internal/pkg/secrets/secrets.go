@@ -138,14 +138,9 @@ func explainOtherText(line string) error {
 
 // explainName returns the error for a text that begins with a name.
 func explainName(text string) error {
-	switch {
-	case comment.MatchString(text):
+	if comment.MatchString(text) {
 		return explainOtherText(text)
-	case typed.HasUnexpandedVariable(text):
-		return errors.New("seems to contain a variable or a command that was not expanded, such as $(NAME), $NAME or {{ NAME }}")
-	case LooksLikePath(text), strings.HasPrefix(text, "file:"):
-		return errors.New("looks like a path, but must be the secret itself. For a file, app.FromEnv has QUORUMLOCK_SECRET_FILE")
 	}
-	return errors.New("must be only the value of the secret, but begins with a name, as a line of YAML, JSON or a .env file does, " +
-		"or a reference that was not resolved, such as vault:app#key")
+	return errors.New("must be only the value of the secret, but begins with a name. It looks like a path, a variable that was not expanded, " +
+		"a reference that was not resolved, or a line of YAML, JSON or a .env file. For a file, app.FromEnv has QUORUMLOCK_SECRET_FILE")
 }

@@ -75,7 +75,7 @@ var mayImport = map[string][]string{
 	"internal/forward":            role("internal/lockservice", "internal/discovery/timing", "internal/engine/peer", "internal/link", "internal/session", "internal/discovery/exchange"),
 	"internal/discovery":          role("internal/discovery/...", "internal/forward", "internal/cluster/backup", "internal/cluster/health", "internal/cluster/members", "internal/engine/...", "internal/link"),
 	"internal/node":               role("internal/discovery", "internal/discovery/report", "internal/discovery/timing", "internal/forward", "internal/lockservice", "internal/server/tenant", "internal/fast", "internal/client", "internal/server", "internal/session", "internal/session/quota", "internal/protocol", "internal/cluster/...", "internal/engine/...", "internal/holdctx", "internal/link", "internal/discovery/status"),
-	".":                           role("internal/node", "internal/cluster/backup", "internal/cluster/health", "internal/cluster/members", "internal/holdctx", "internal/session", "internal/session/quota", "internal/protocol", "internal/engine/...", "internal/boottime", "internal/link", "internal/typed"),
+	".":                           role("internal/node", "internal/cluster/backup", "internal/cluster/health", "internal/cluster/members", "internal/holdctx", "internal/session", "internal/session/quota", "internal/protocol", "internal/engine/...", "internal/boottime", "internal/link"),
 
 	"internal/door": {".", "internal/link", "internal/node", "internal/pkg/check", "internal/session", "internal/session/quota"},
 
