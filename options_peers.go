@@ -27,7 +27,7 @@ func (o *Options) checkPeers(errorf func(string, ...any)) {
 		}
 	}
 	if !slices.ContainsFunc(o.Peers, sameAddressAs(o.Address)) {
-		errorf("Address %.300q is not among Peers %.300q: the list has all replicas, this one included", o.Address, o.Peers)
+		errorf("Address %s is not among Peers: the list has all replicas, this one included", hostport.Quote(o.Address))
 	}
 }
 

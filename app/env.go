@@ -197,7 +197,7 @@ func (env environment) setPeers(o *quorumlock.Options, address string) error {
 	}
 	for _, entry := range o.Peers {
 		if strings.Contains(entry, "=") {
-			return fmt.Errorf("QUORUMLOCK_PEERS: %.300q is not an address such as app-1:7000: leave out the ids, which are assigned automatically", entry)
+			return fmt.Errorf("QUORUMLOCK_PEERS: %s is not an address such as app-1:7000: leave out the ids, which are assigned automatically", hostport.Quote(entry))
 		}
 		if hostport.Same(entry, address) {
 			o.Address = entry
@@ -250,8 +250,8 @@ func (env environment) setMembers(o *quorumlock.Options, address string) error {
 	// If the address matches several entries, the ID that is stored in Dir may decide between them.
 	switch o.ReplicaID, o.Join = lookUpReplicaID(members, addedLater, address, o.Dir); {
 	case o.ReplicaID == 0:
-		return fmt.Errorf("QUORUMLOCK_ADDRESS %.300q is neither in QUORUMLOCK_MEMBERS, %q, nor in QUORUMLOCK_JOIN, %q: a replica that was added "+
-			"later needs its id there. Addresses are host:port, without a scheme", address, env.literal("MEMBERS"), env.literal("JOIN"))
+		return fmt.Errorf("QUORUMLOCK_ADDRESS %s is neither in QUORUMLOCK_MEMBERS, %q, nor in QUORUMLOCK_JOIN, %q: a replica that was added "+
+			"later needs its id there. Addresses are host:port, without a scheme", hostport.Quote(address), env.literal("MEMBERS"), env.literal("JOIN"))
 	case o.Join:
 		o.Address, o.Contacts = addedLater[o.ReplicaID], members // the replicas that receive its join request
 		// Omit the initial members whose address a joined replica has taken over.

@@ -51,8 +51,8 @@ func checkFixedList(entries []string, ownAddress string) error {
 		listed[canonical] = true
 	}
 	if ownAddress != "" && !listed[hostport.Canonical(ownAddress)] {
-		return fmt.Errorf("QUORUMLOCK_ADDRESS %.300q is not in QUORUMLOCK_DISCOVER, %.100q: the list has all instances, this one included",
-			ownAddress, fmt.Sprint(entries))
+		return fmt.Errorf("QUORUMLOCK_ADDRESS %s is not in QUORUMLOCK_DISCOVER, %.100q: the list has all instances, this one included",
+			hostport.Quote(ownAddress), fmt.Sprint(entries))
 	}
 	return nil
 }

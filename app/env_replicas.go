@@ -27,7 +27,7 @@ func parseReplicas(list string) (map[uint64]string, error) {
 		n, err := strconv.ParseUint(typed.Value(id), 10, 64)
 		switch {
 		case err != nil || address == "" || strings.Contains(address, "="):
-			return nil, fmt.Errorf("%.300q is not an id=address pair, such as 1=app-1:7000", entry)
+			return nil, fmt.Errorf("%s is not an id=address pair, such as 1=app-1:7000", hostport.Quote(entry))
 		case n == 0:
 			return nil, fmt.Errorf("%.300q has the id 0: ids begin at 1, as in 1=app-0:7000,2=app-1:7000", entry)
 		case all[n] != "":

@@ -1,8 +1,10 @@
 package app_test
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -80,5 +82,31 @@ func TestAnEmptyVariableDoesNotTurnAuthenticationOff(t *testing.T) {
 			_, err := app.FromEnv(os.Getenv)
 			require.ErrorContains(t, err, name+" is empty")
 		})
+	}
+}
+
+func TestASecretInTheWrongVariableIsNotShown(t *testing.T) {
+	logged := captureLog(t)
+	for name, others := range map[string]vars{
+		"members": {},
+		"peers":   {"MEMBERS": "", "PEERS": "app-1:7000,app-2:7000"},
+		"name":    {"MEMBERS": "", "DISCOVER": "app-peers:7000"},
+		"list":    {"MEMBERS": "", "DISCOVER": "app-1:7000,app-2:7000"},
+	} {
+		for _, variable := range []string{
+			"ADDRESS", "ALLOW_PLAINTEXT", "DEV", "DISCOVER", "JOIN", "LISTEN", "MEMBERS", "PEERS", "SECRET_FILE", "STAYS_LISTED",
+		} {
+			for _, secret := range []string{oldSecret, strings.TrimSuffix(oldSecret, "=")} {
+				env := maps.Clone(others)
+				env[variable] = secret
+				o, err := fromEnv(env)
+				if err == nil {
+					o.Groups = -1 // so that Open only lists the mistakes
+					_, err = quorumlock.Open(o)
+				}
+				require.ErrorIs(t, err, quorumlock.ErrOptions)
+				require.NotContains(t, err.Error()+logged.String(), secret[:12], "%s beside %s", variable, name)
+			}
+		}
 	}
 }

@@ -30,11 +30,11 @@ func (a Auth) CheckAddress(address string) error {
 	if !a.OnlyLoopback || hostport.IsLoopback(address) {
 		return nil
 	}
-	return fmt.Errorf("%.300q is not a loopback address, so the peer port needs credentials. "+
+	return fmt.Errorf("%s is not a loopback address, so the peer port needs credentials. "+
 		"Give every process the same secret from \"openssl rand -base64 32\" in Options.Secrets, or set Options.TLS. "+
 		"If the cluster already runs without them, set Options.AllowPlaintext, which lets anyone who reaches the port take any lock. "+
 		"app.FromEnv reads QUORUMLOCK_SECRET and QUORUMLOCK_ALLOW_PLAINTEXT. On a single machine, 127.0.0.1 needs none of this. "+
-		"See https://github.com/quorumlock/quorumlock/blob/main/docs/SECURITY.md", address)
+		"See https://github.com/quorumlock/quorumlock/blob/main/docs/SECURITY.md", hostport.Quote(address))
 }
 
 func (a Auth) usesTLS() bool { return len(a.Secrets) > 0 || a.Certificates != nil }

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/quorumlock/quorumlock/internal/typed"
 )
 
 // maxHostLen is the maximum length of a DNS name.
@@ -80,6 +82,14 @@ var (
 	schemePrefix = regexp.MustCompile(`(?i)^([a-z][a-z0-9+]*://+|dns[a-z]*\+)`)
 )
 
+// Quote quotes what should be an address, for a message. Text without a port may be a secret in the wrong option.
+func Quote(addr string) string {
+	if !strings.Contains(addr, ":") {
+		return typed.Quote(addr)
+	}
+	return fmt.Sprintf("%.*q", maxAddressLen, addr)
+}
+
 // splitHost returns the host of addr. If addr is not host:port with a valid port, it calls errorf and returns false.
 func splitHost(errorf func(string, ...any), field, addr string) (host string, ok bool) {
 	if addr == "" {
@@ -87,7 +97,7 @@ func splitHost(errorf func(string, ...any), field, addr string) (host string, ok
 		return "", false
 	}
 	if len(addr) > maxAddressLen { // the other messages quote the whole address
-		errorf("%s %.32q... of %d bytes: must be host:port, with a host of at most %d bytes", field, addr, len(addr), maxHostLen)
+		errorf("%s %s: must be host:port, with a host of at most %d bytes", field, typed.Quote(addr), maxHostLen)
 		return "", false
 	}
 	host, port, err := net.SplitHostPort(addr)
@@ -96,7 +106,7 @@ func splitHost(errorf func(string, ...any), field, addr string) (host string, ok
 		if addrErr, ok := errors.AsType[*net.AddrError](err); ok {
 			err = errors.New(addrErr.Err)
 		}
-		errorf("%s %q: must be host:port: %v", field, addr, err)
+		errorf("%s %s: must be host:port: %v", field, Quote(addr), err)
 		return "", false
 	}
 	if n, err := strconv.Atoi(port); err != nil || n < 1 || n > 65535 || strconv.Itoa(n) != port {

@@ -21,6 +21,7 @@ var mayImport = map[string][]string{
 	"internal/pkg/cron":      {"locktype", "internal/state/wire", "internal/pkg/check", "internal/pkg/limits"},
 	"internal/pkg/errs":      {"sessions", "internal/engine/raft"},
 	"internal/pkg/histogram": {"locktype"},
+	"internal/pkg/hostport":  {"internal/typed"},
 	"internal/pkg/limits":    {"internal/state/wire"},
 	"internal/pkg/pipeline":  {"internal/pkg/limits"},
 	"internal/pkg/proc":      {"internal/pkg/limits", "internal/pkg/logqueue"},
