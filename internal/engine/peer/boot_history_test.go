@@ -328,6 +328,8 @@ func TestFormerGreeting(t *testing.T) {
 	require.NoError(t, err)
 	got, _, err := decodeHello(former)
 	require.NoError(t, err)
+	require.True(t, got.isOlder)
+	got.isOlder = false
 	require.Equal(t, h, got)
 	require.Equal(t, LegacyHistory(Boot{6, 7}), got.bootHistory())
 

@@ -25,8 +25,7 @@ var errBootQueryAnswered = errors.New("peer: boot query answered")
 //     Both processes keep running.
 //
 // After a normal restart, the address is either unused or served by the sender. The check costs queryBoot's connect
-// timeout if the host is down, and its full timeout if the process is busy or frozen. Older releases close the
-// connection, or respond without a boot history.
+// timeout if the host is down, and its full timeout if the process is busy or frozen.
 func (t *Transport) checkNoDuplicateProcess(h *hello) error {
 	addr := t.cfg.Store.previousBootAddress(h)
 	h.queriedAddress = &addr

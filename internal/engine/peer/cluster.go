@@ -17,7 +17,7 @@ import (
 type clusterRelation byte
 
 const (
-	relationUnknown clusterRelation = iota // older releases do not check
+	relationUnknown clusterRelation = iota // the hello was rejected before this check
 	sameCluster                            // both sides know the same disks
 	otherCluster                           // the two sides belong to different clusters
 	undecided                              // the cluster cannot be determined, typically because one side has none yet
@@ -82,10 +82,8 @@ func (t *Transport) established() bool {
 }
 
 // established is Transport.established for the sender of the hello. A removed ID also proves that the sender has a log.
-// A hello without the ElectionTimeout field comes from an old release (commit a7f6501). That release starts Raft
-// without waiting for peers, so it counts as bootstrapped.
 func (h *hello) established() bool {
-	return len(h.bindings) > 0 || len(h.removed) > 0 || h.MembersHash != 0 && (h.Bootstrapped || h.ElectionTimeout == 0) && len(h.peerDisks) > 0
+	return len(h.bindings) > 0 || len(h.removed) > 0 || h.MembersHash != 0 && h.Bootstrapped && len(h.peerDisks) > 0
 }
 
 // DifferentBootstraps reports whether two bootstrap IDs (digests of the initial members' disk IDs) are both known and
@@ -127,40 +125,17 @@ func (t *Transport) checkMisdirectedJoin(h *hello) error {
 		"the dial to %s reached the process that advertises %s, whose cluster has not added replica %d at %s", h.dialedAddr, t.cfg.Self.Address, h.Replica, h.Address)}
 }
 
-// reachedIntendedAddress reports whether the dialed address is the one that the accepting process advertises. Older
-// releases do not send the address that they dialed, so the address that they gossip for this replica is used instead.
+// reachedIntendedAddress reports whether the dialed address is the one that the accepting process advertises.
 func (h *hello) reachedIntendedAddress(self *Identity, dialed string) bool {
-	switch i := slices.IndexFunc(h.addressGossip, func(n gossip) bool { return n.replica == self.Replica }); {
-	case dialed != "":
+	if dialed != "" {
 		return hostport.Same(dialed, h.Address)
-	case h.dialedAddr != "":
-		return hostport.Same(h.dialedAddr, self.Address)
-	case i >= 0 && h.addressGossip[i].address != "":
-		return hostport.Same(h.addressGossip[i].address, self.Address)
 	}
-	return true
+	return hostport.Same(h.dialedAddr, self.Address)
 }
 
-// trustsRejection reports whether to trust a rejection that was received instead of a hello. It may query the sender at
-// addr, which must be the sender's IP address and port. A host name would not do: it could resolve to the real replica,
-// whose response would then vouch for another process's rejection.
-func (t *Transport) trustsRejection(r *Rejection, addr string) bool {
-	switch {
-	case r.clusterRelation == sameCluster:
-		return true
-	case !t.established():
-		return r.clusterRelation != misdirected
-	case r.clusterRelation != relationUnknown:
-		return false
-	}
-	// An older release does not state the relation. It may still answer a boot query (a request to identify the running
-	// process), which succeeds only if the process has the recorded disk ID.
-	diskID := t.cfg.Store.diskID(r.By)
-	if diskID == (DiskID{}) {
-		return false
-	}
-	_, err := t.queryBoot(r.By, diskID, addr)
-	return err == nil
+// trustsRejection reports whether to trust a rejection that was received instead of a hello.
+func (t *Transport) trustsRejection(r *Rejection) bool {
+	return r.clusterRelation == sameCluster || !t.established() && r.clusterRelation != misdirected
 }
 
 // makeNonFatal turns a rejection that could shut this replica down into a harmless one. It is used when the sender has

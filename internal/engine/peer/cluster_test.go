@@ -50,9 +50,8 @@ func (n *node) pointAlias(addrs ...string) {
 	}
 }
 
-// olderRelease listens as a replica 2 that refuses every greeting without a word about its cluster. It answers the
-// question for its storage unless that is zero.
-func olderRelease(t *testing.T, code Code, diskID DiskID) (addr string) {
+// stranger listens as a replica 2 that rejects every hello, and does not show that it belongs to the dialer's cluster.
+func stranger(t *testing.T, code Code) (addr string) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	var serving sync.WaitGroup
@@ -60,12 +59,8 @@ func olderRelease(t *testing.T, code Code, diskID DiskID) (addr string) {
 	serving.Go(func() {
 		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
 			var buf []byte
-			switch kind, _, _ := readFrame(c, maxHandshakeFrame, &buf); {
-			case kind == kindHello:
-				rejection := (&Rejection{Code: code, By: 2, Text: "no"}).encode()
-				_ = writeFrame(c, kindReject, rejection[:len(rejection)-1], &buf)
-			case kind == kindBootQuery && diskID != DiskID{}:
-				_ = writeFrame(c, kindBootResponse, append(diskID[:], make([]byte, 16)...), &buf)
+			if kind, _, _ := readFrame(c, maxHandshakeFrame, &buf); kind == kindHello {
+				_ = writeFrame(c, kindReject, (&Rejection{Code: code, By: 2, Text: "no"}).encode(), &buf)
 			}
 			_ = c.Close()
 		}
@@ -73,22 +68,20 @@ func olderRelease(t *testing.T, code Code, diskID DiskID) (addr string) {
 	return l.Addr().String()
 }
 
-func TestOlderReleaseMustProveItsCluster(t *testing.T) {
-	for name, diskID := range map[string]DiskID{"ours": {2}, "foreign": {99}, "cannot say": {}} {
-		for _, code := range []Code{CodeWrongOrStaleDisk, CodeRemoved, CodeBootstrapMismatch, CodeGroupCountMismatch} {
-			a := member(t, 1, 1, 2, 3)
-			_, err := a.Dial(t.Context(), 2, olderRelease(t, code, diskID))
-			require.Error(t, err)
-			told := receive(t, a.refused)
-			require.Equal(t, name != "ours", told.Unverified, name)
-			require.Equal(t, name == "ours", told.Code == code, name)
-		}
+func TestStrangerCannotStopAMember(t *testing.T) {
+	for _, code := range []Code{CodeWrongOrStaleDisk, CodeRemoved, CodeBootstrapMismatch, CodeGroupCountMismatch} {
+		a := member(t, 1, 1, 2, 3)
+		_, err := a.Dial(t.Context(), 2, stranger(t, code))
+		require.Error(t, err)
+		told := receive(t, a.refused)
+		require.True(t, told.Unverified)
+		require.Equal(t, CodeWrongCluster, told.Code)
 	}
 }
 
 func TestAnotherRecordDoesNotVouchForAStranger(t *testing.T) {
 	a, b := member(t, 1, 1, 2, 3), member(t, 2, 1, 2, 3)
-	a.pointAlias(olderRelease(t, CodeWrongOrStaleDisk, DiskID{99}), b.addr)
+	a.pointAlias(stranger(t, CodeWrongOrStaleDisk), b.addr)
 	_, err := a.Dial(t.Context(), 2, alias)
 	require.NoError(t, err)
 	require.True(t, receive(t, a.refused).Unverified)

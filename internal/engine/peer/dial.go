@@ -89,7 +89,7 @@ func (c *Conn) clientHandshake(ctx context.Context, addr string) error {
 	case err != nil:
 		return err
 	case kind == kindReject:
-		return t.handleRejection(c.replica, payload, func(r *Rejection) bool { return t.trustsRejection(r, c.raw.RemoteAddr().String()) })
+		return t.handleRejection(c.replica, payload, t.trustsRejection)
 	case kind != kindWelcome:
 		return errBadProtocol
 	}

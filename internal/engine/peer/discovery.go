@@ -42,7 +42,7 @@ type QueryResponse struct {
 	Groups  int    `json:"groups"` // number of Raft groups
 	Level   byte   `json:"level"`  // highest supported feature level (version of the log format)
 
-	Peers []string `json:"peers,omitempty"` // the configured address list; older releases omit it
+	Peers []string `json:"peers,omitempty"` // the configured address list
 
 	// These fields are set by a process with an empty data directory. A bootstrap ID is a digest of the initial
 	// members' disk IDs.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/engine/writelock"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
 // A firstFrame is the frame with which an inbound connection begins.
@@ -92,6 +93,8 @@ func (t *Transport) checkHello(ctx context.Context, conn net.Conn, payload []byt
 	case self.Replica == 0: // this process has an empty data directory
 		t.reportMemberExpected(&h)
 		return h, &Rejection{Code: CodeEmptyDirectory, Text: "its directory is empty"}
+	case h.isOlder:
+		return h, reject(CodeProtocolMismatch, "replica %d %s: %s", h.Replica, errs.OlderRelease, errs.UpgradeStep)
 	}
 	switch t.classifySender(&h, addr); { // sets h.clusterRelation
 	case h.clusterRelation == otherCluster:
@@ -182,7 +185,7 @@ func (t *Transport) encodeHello(ctx context.Context, to uint64, dialed string) (
 			return nil, err
 		}
 	}
-	h := hello{Identity: t.cfg.Self, to: to, dialedAddr: dialed, supportsControlFrames: true, readsCompactEncoding: true}
+	h := hello{Identity: t.cfg.Self, to: to, dialedAddr: dialed}
 	h.Bootstrapped = t.bootstrapped()
 	h.prefersTLS = t.cfg.Auth.AllowPlaintext
 	t.cfg.Store.fillHello(&h, t.SinceContact)

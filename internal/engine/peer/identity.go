@@ -48,7 +48,7 @@ type Identity struct {
 	Incarnation uint64      // random for each boot (process start), since a restored copy of the directory repeats epochs
 	History     BootHistory // boots of the directory, ending with this one; empty if unknown
 	Address     string      // advertised address
-	Level       byte        // highest supported feature level (version of the log format); 0 for releases without levels
+	Level       byte        // highest supported feature level (version of the log format)
 	Groups      int         // number of Raft groups at bootstrap; 0 means 1
 	Zone        string      // failure domain, for operators and for replica placement
 	NoVote      bool        // the replica does not want to be a voter
@@ -58,7 +58,7 @@ type Identity struct {
 	// Bootstrapped is set once the replica participates in a cluster: it has found a quorum of Members with the same
 	// configuration.
 	Bootstrapped bool
-	// ElectionTimeout is the replica's election timeout, or 0 if it did not send one.
+	// ElectionTimeout is the replica's election timeout.
 	ElectionTimeout time.Duration
 	// BootstrapID is a digest of the initial members' disk IDs, if the cluster was bootstrapped from an address list.
 	BootstrapID string
@@ -75,10 +75,12 @@ type hello struct {
 	removed       []uint64          // replicas that were removed from the cluster
 	bindings      map[uint64]DiskID // disk ID that the Raft log binds to each replica ID
 
-	dialedAddr            string // the address that the sender dialed, or ""
-	supportsControlFrames bool   // the sender supports kindKeepalive and kindAck
-	readsCompactEncoding  bool   // the sender can decode the compact encoding of Raft messages
-	prefersTLS            bool   // the sender has Auth.AllowPlaintext
+	dialedAddr string // the address that the sender dialed, or ""
+	prefersTLS bool   // the sender has Auth.AllowPlaintext
+
+	// isOlder is set by decodeHello if the sender lacks keepalives or the compact encoding of Raft messages, as releases up
+	// to 0652077 do. The hellos of the releases between that one and d59d7776 look like those of d59d7776.
+	isOlder bool
 
 	// The receiver sets these fields in Transport.classifySender.
 	clusterRelation clusterRelation // which cluster the sender is in: the receiver's, another, or undetermined
@@ -162,7 +164,7 @@ type Rejection struct {
 	By   uint64 // the rejecting replica
 	Text string // the reason and the remedy
 
-	// Members and Bootstrapped are copied from the rejecting replica's Identity. Older releases omit them.
+	// Members and Bootstrapped are copied from the rejecting replica's Identity.
 	Members      []uint64
 	Bootstrapped bool
 	// NextID is an unused ID for a replacement of the rejected replica, or 0 if none was sent.
@@ -228,8 +230,8 @@ const (
 	partPeerBoots             = 2 // the latest boot of each element of peerDisks, in the same order
 	partBootstrapID           = 3
 	partDialedAddr            = 4
-	partSupportsControlFrames = 5 // a flag, without content
-	partReadsCompactEncoding  = 6 // a flag, without content
+	partSupportsControlFrames = 5 // a flag, without content, that every hello has
+	partReadsCompactEncoding  = 6 // likewise
 	partPrefersTLS            = 7 // a flag, without content
 )
 
@@ -256,12 +258,8 @@ func (h *hello) appendParts(b []byte) []byte {
 	if h.dialedAddr != "" {
 		part(partDialedAddr, appendString(nil, h.dialedAddr))
 	}
-	if h.supportsControlFrames {
-		part(partSupportsControlFrames, nil)
-	}
-	if h.readsCompactEncoding {
-		part(partReadsCompactEncoding, nil)
-	}
+	part(partSupportsControlFrames, nil)
+	part(partReadsCompactEncoding, nil)
 	if h.prefersTLS {
 		part(partPrefersTLS, nil)
 	}
@@ -274,10 +272,11 @@ func appendInitialMembers(b []byte, bootstrapped bool, members []uint64) []byte 
 }
 
 func (h *hello) decodeParts(r *reader) {
+	var supportsControlFrames, readsCompactEncoding bool
 	for !r.failed && len(r.b) >= 3 {
 		kind, size := r.bytes(1)[0], int(r.uint16())
 		if size > len(r.b) {
-			return // not a part, so a newer release must have added these bytes
+			break // not a part, so a newer release must have added these bytes
 		}
 		part := reader{b: r.bytes(size)}
 		switch kind {
@@ -288,9 +287,9 @@ func (h *hello) decodeParts(r *reader) {
 		case partDialedAddr:
 			h.dialedAddr = part.string(maxAddressLen)
 		case partSupportsControlFrames:
-			h.supportsControlFrames = true
+			supportsControlFrames = true
 		case partReadsCompactEncoding:
-			h.readsCompactEncoding = true
+			readsCompactEncoding = true
 		case partPrefersTLS:
 			h.prefersTLS = true
 		case partPeerBoots:
@@ -300,6 +299,7 @@ func (h *hello) decodeParts(r *reader) {
 		}
 		r.failed = r.failed || part.failed
 	}
+	h.isOlder = !supportsControlFrames || !readsCompactEncoding
 }
 
 func (g gossip) append(b []byte) []byte {
@@ -338,30 +338,22 @@ func decodeHello(b []byte) (h hello, version uint16, err error) {
 	for range n {
 		h.peerDisks = append(h.peerDisks, peerDisk{replica: r.uint64(), diskID: r.diskID()})
 	}
-	if len(r.b) > 0 { // releases with a single group omit this field
-		h.Groups = int(r.uint16())
-	}
-	if len(r.b) > 0 { // releases without feature levels omit this field
-		h.Level = r.bytes(1)[0]
-	}
-	if len(r.b) > 0 {
-		h.decodeGossip(&r)
-	}
-	if len(r.b) > 0 {
+	h.Groups = int(r.uint16())
+	h.Level = r.bytes(1)[0]
+	h.decodeGossip(&r)
+	if len(r.b) > 0 { // the hello of release a7f6501 ends here, and its sender must learn why it is refused
 		h.ElectionTimeout = time.Duration(r.uint64())
 		h.Bootstrapped, h.Members = r.initialMembers()
-	}
-	if len(r.b) > 0 {
 		h.decodeBindings(&r)
-		h.decodeParts(&r)
 	}
+	h.decodeParts(&r)
 	if r.failed || h.Replica == 0 || h.DiskID == (DiskID{}) {
 		return hello{}, version, errMalformedHello
 	}
 	return h, version, nil
 }
 
-// decodeGossip decodes the zone, voting preference, gossip and removed IDs, which the earliest releases omit.
+// decodeGossip decodes the zone, voting preference, gossip and removed IDs.
 func (h *hello) decodeGossip(r *reader) {
 	h.Zone, h.NoVote = r.string(MaxZoneLen), r.bool()
 	for n := int(r.uint16()); n > 0 && !r.failed; n-- {

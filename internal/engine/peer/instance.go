@@ -86,7 +86,7 @@ func (t *Transport) checkInstanceHello(conn net.Conn, payload []byte) (h instanc
 // newInstanceStream wraps a connection whose handshake is complete.
 func (t *Transport) newInstanceStream(raw, conn net.Conn, h instanceHello) (*Stream, error) {
 	c := t.newConn(raw, 0 /* replica */)
-	c.conn, c.electionTimeout, c.supportsControlFrames = conn, h.ElectionTimeout, true
+	c.conn, c.electionTimeout = conn, h.ElectionTimeout
 	c.skipRoundTripSamples.Store(true)
 	if !t.trackOutbound(c) {
 		return nil, ErrClosed

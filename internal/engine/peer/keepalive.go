@@ -40,13 +40,8 @@ func (c *Conn) keepaliveInterval() time.Duration {
 	return initialIdleFactor * BaseTimeout(min(c.t.cfg.Self.ElectionTimeout, c.electionTimeout)) / 3
 }
 
-// startWatchdog starts sending and expecting keepalives. If the peer does not support them, it sets a TCP timeout
-// instead.
+// startWatchdog starts sending and expecting keepalives.
 func (c *Conn) startWatchdog() {
-	if !c.supportsControlFrames {
-		setUnackedTimeout(c.raw, c.t.baseTimeoutTimes(legacyTCPUserTimeoutFactor))
-		return
-	}
 	w := &c.watchdog
 	w.mu.Lock()
 	defer w.mu.Unlock()

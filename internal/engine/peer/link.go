@@ -72,10 +72,6 @@ func (l *Link) Send(ctx context.Context, kind Kind, payload []byte) bool {
 	return false
 }
 
-// ReadsCompact reports whether the currently connected peer can decode the compact encoding of Raft messages. Older
-// releases cannot.
-func (l *Link) ReadsCompact() bool { return l.conn != nil && l.conn.readsCompactEncoding }
-
 // connect starts a dial if the backoff allows, and reports whether the link is connected. It waits only briefly,
 // because messages pile up in the caller's queue while Send blocks. A replica that comes back online over a slow
 // network would have to read all those stale messages first.

@@ -26,14 +26,11 @@ const (
 	// connectCapFactor caps the part of the handshake timeout that the TCP connect may use. It is low because TCP backs
 	// off while a host is down, so a new attempt notices the host's return sooner.
 	connectCapFactor = 2
-	// writeTimeoutFactor bounds the write of one chunk to a peer that sends keepalives. It is long enough for the
+	// writeTimeoutFactor bounds the write of one chunk. It is long enough for the
 	// slowest network that can carry a snapshot. Missing keepalives reveal a dead connection sooner.
 	writeTimeoutFactor = 64
 	// rejectedBackoffFactor is how long a Link waits before it redials a replica that rejected it.
 	rejectedBackoffFactor = 3
-	// The legacy timeouts apply to connections with releases that send no keepalives. They bound a write, and how long
-	// TCP may leave sent bytes unacknowledged (TCP_USER_TIMEOUT).
-	legacyWriteTimeoutFactor, legacyTCPUserTimeoutFactor = 5, 3
 )
 
 // baseTimeoutTimes returns BaseTimeout multiplied by factor, which is a plain number despite its type.

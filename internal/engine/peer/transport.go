@@ -21,7 +21,7 @@ const (
 	// maxHandshaking bounds the inbound connections that have not finished the handshake, and maxInbound the
 	// established ones per replica. At either limit, the oldest connection is closed.
 	maxHandshaking = 64
-	maxInbound     = 16 + 64 // the 64 are for older releases, which open that many snapshot connections at once
+	maxInbound     = 80 // a burst of streams must fit, each of which counts until its first frame
 
 	minAcceptBackoff = 5 * time.Millisecond
 	maxAcceptBackoff = time.Second

@@ -139,7 +139,7 @@ type Lag struct {
 	// PendingWrite is how long a write of this replica has been waiting for the disk.
 	PendingWrite   time.Duration
 	AwaitsSnapshot bool                   // this replica has been waiting for a snapshot for several election timeouts
-	Delays         map[uint64]DelayReport // the latest report of each replica; older releases send none
+	Delays         map[uint64]DelayReport // the latest report of each replica
 	// Progress rises while this replica receives a snapshot, loads one or applies entries. It is never 0.
 	Progress uint64
 }

@@ -12,7 +12,7 @@ import (
 // Each replica measures its own CPU scheduling and disk latencies (raft.Delays), which its peers need to know.
 // Followers exchange no messages with each other. Each replica therefore sends a delay report to the leader of the
 // first Raft group (r.shards[0]). That leader includes the delays of all voters in the liveness report that it
-// periodically sends to the followers. Older releases neither send nor handle delay reports.
+// periodically sends to the followers.
 
 const (
 	// maxDelaysFrame bounds a delay report, in bytes.

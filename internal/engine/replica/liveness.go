@@ -20,7 +20,7 @@ import (
 // While there is a leader, followers exchange no messages, so they cannot tell which of them are down. Once per
 // election timeout, the leader therefore builds a liveness report that describes all voters, and sends it to each
 // follower along with the next Raft messages. Only the leader of the first Raft group does so (r.shards[0], since
-// dragonboat calls a group a shard). Older releases neither send nor handle the report.
+// dragonboat calls a group a shard).
 
 // A livenessReport is a received report on the voters from the leader of the first group.
 type livenessReport struct {
@@ -231,7 +231,7 @@ func (v *livenessView) roundTripIfAtLeast(id uint64, limit time.Duration) time.D
 // onlySilentVoters returns a copy of the report with only the voters that were already silent. It is used when a report
 // is outdated or comes from a former leader. A silent voter still counts as silent until the next report. The entry of
 // a healthy voter is dropped: it would age and look silent, although the voter has probably kept responding. Even the
-// silent entries expire after ten election timeouts, because a leader of an older release never sends a new report.
+// silent entries expire after ten election timeouts, since no new report may ever come.
 func (l *livenessReport) onlySilentVoters(electionTimeout time.Duration) *livenessReport {
 	silent := &livenessReport{receivedAt: l.receivedAt, voters: make(map[uint64]voterContact)}
 	for id, c := range l.voters {

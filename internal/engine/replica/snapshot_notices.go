@@ -6,8 +6,7 @@ import (
 )
 
 // A follower learns of a snapshot only from its first chunk, which can take long to arrive, and is not notified when
-// the sender gives up. The sender of a slow transfer therefore sends a notice once per election timeout. Older releases
-// neither send nor handle these notices.
+// the sender gives up. The sender of a slow transfer therefore sends a notice once per election timeout.
 
 // snapshotNotices holds the arrival times of the first and last notice of the current uninterrupted series.
 type snapshotNotices struct {

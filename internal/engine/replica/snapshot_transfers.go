@@ -12,8 +12,7 @@ import (
 )
 
 // maxSnapshotsAtOnce bounds the concurrent transfers to one follower. Dragonboat starts one for each group at the same
-// time. These would crowd out heartbeats on a slow network, and a follower of an earlier release closes its oldest
-// connection when it has more than 16.
+// time. These would crowd out heartbeats on a slow network.
 const maxSnapshotsAtOnce = 4
 
 // snapshotTransfers limits outgoing snapshot transfers, and tracks the progress of transfers in both directions for

@@ -42,7 +42,7 @@ var mayImport = map[string][]string{
 	"internal/engine/osdisk":    {},
 	"internal/engine/raftlog":   {"internal/engine/osdisk", "internal/engine/writelock"},
 	"internal/engine/memlog":    {"internal/engine/raft"},
-	"internal/engine/peer":      {"internal/engine/raft", "internal/engine/writelock", "internal/pkg/backoff", "internal/pkg/hostport", "internal/pkg/proc", "internal/typed", "internal/pkg/printable"},
+	"internal/engine/peer":      {"internal/engine/raft", "internal/engine/writelock", "internal/pkg/backoff", "internal/pkg/errs", "internal/pkg/hostport", "internal/pkg/proc", "internal/typed", "internal/pkg/printable"},
 	"internal/engine/datadir":   {"internal/engine/peer", "internal/engine/raft", "internal/engine/raftlog", "internal/engine/writelock", "internal/pkg/errs", "internal/pkg/hostport", "internal/private"},
 	"internal/engine/join":      {"internal/engine/datadir", "internal/engine/peer", "internal/engine/raft", "internal/pkg/hostport", "internal/pkg/printable"},
 	"internal/engine/filter":    {"internal/engine/raft"},
