@@ -13,7 +13,6 @@ const maxCatchUpDoublings = 5
 // A catchUpWatch tells a leader which new replicas have stopped catching up. Their instances may still respond, so
 // silence does not show that. See "An interrupted invitation" in docs/design/membership.md. Its times are uptimes.
 type catchUpWatch struct {
-	leader   uint64
 	patience time.Duration // for the first replica of an instance
 
 	replicas map[uint64]*catchUp // by ID
@@ -47,13 +46,9 @@ func (w *catchUpWatch) observe(now time.Duration, m report.Member, state *report
 	if c.isStuck { // its removal may have begun
 		return true, false
 	}
-	if state != nil {
-		// An earlier release reports no progress. It may be making some as long as this leader has reached it.
-		mayBeProgressing := state.Progress == 0 && state.Leader == w.leader
-		if state.Progress != c.progress || mayBeProgressing {
-			c.progress = state.Progress
-			c.progressAt = now
-		}
+	if state != nil && state.Progress != c.progress {
+		c.progress = state.Progress
+		c.progressAt = now
 	}
 	// Some work shows no progress, such as opening a synced log on a slow disk. So each attempt gets twice the time.
 	patience := w.patience << min(w.givenUp[m.Address], maxCatchUpDoublings)

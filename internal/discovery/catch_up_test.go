@@ -10,7 +10,6 @@ import (
 )
 
 const (
-	watchingLeader  = 1
 	catchUpPatience = 30 * time.Second
 	neverGivenUp    = time.Hour
 )
@@ -32,26 +31,24 @@ func always(state report.RaftState) func(time.Duration) report.RaftState {
 func TestNewReplicaIsGivenUpOnlyWithoutProgress(t *testing.T) {
 	progressUntil := func(end time.Duration) func(time.Duration) report.RaftState {
 		return func(now time.Duration) report.RaftState {
-			return report.RaftState{Leader: watchingLeader, Progress: 1 + uint64(min(now, end)/(20*time.Second))}
+			return report.RaftState{Progress: 1 + uint64(min(now, end)/(20*time.Second))}
 		}
 	}
 	for name, c := range map[string]struct {
 		stateAt func(time.Duration) report.RaftState
 		want    time.Duration
 	}{
-		"slow progress":                            {progressUntil(neverGivenUp), neverGivenUp},
-		"progress that ends":                       {progressUntil(time.Minute), time.Minute + catchUpPatience},
-		"it does not open":                         {always(report.RaftState{}), catchUpPatience},
-		"an earlier release that knows the leader": {always(report.RaftState{Leader: watchingLeader}), neverGivenUp},
-		"an earlier release with a former leader":  {always(report.RaftState{Leader: 2}), catchUpPatience},
+		"slow progress":      {progressUntil(neverGivenUp), neverGivenUp},
+		"progress that ends": {progressUntil(time.Minute), time.Minute + catchUpPatience},
+		"it does not open":   {always(report.RaftState{}), catchUpPatience},
 	} {
-		w := &catchUpWatch{leader: watchingLeader, patience: catchUpPatience}
+		w := &catchUpWatch{patience: catchUpPatience}
 		require.Equal(t, c.want, givenUpAfter(w, 4, c.stateAt), name)
 	}
 }
 
 func TestEachReplicaOfAnInstanceGetsMoreTime(t *testing.T) {
-	w := &catchUpWatch{leader: watchingLeader, patience: catchUpPatience}
+	w := &catchUpWatch{patience: catchUpPatience}
 	opening := always(report.RaftState{})
 	require.Equal(t, catchUpPatience, givenUpAfter(w, 4, opening))
 	require.Equal(t, 2*catchUpPatience, givenUpAfter(w, 5, opening))
@@ -62,7 +59,7 @@ func TestEachReplicaOfAnInstanceGetsMoreTime(t *testing.T) {
 }
 
 func TestTimeAsAReadyReplicaIsNoLackOfProgress(t *testing.T) {
-	w := catchUpWatch{leader: watchingLeader, patience: catchUpPatience}
+	w := catchUpWatch{patience: catchUpPatience}
 	m := report.Member{ID: 2, Address: addr(2)}
 	w.observe(0, m, &report.ReplicaState{ID: m.ID})
 	w.observe(time.Second, m, &report.ReplicaState{ID: m.ID, RaftState: report.RaftState{Ready: true}})

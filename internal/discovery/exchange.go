@@ -22,7 +22,7 @@ func (in *Instance) serveAt(listener net.Listener) {
 	engine := in.cfg.Engine
 	t := peer.New(peer.Config{
 		Self:     peer.Identity{Cluster: in.Cluster, ElectionTimeout: in.ElectionTimeout},
-		Listener: listener, Network: engine.Network(), Auth: engine.Auth, InstanceStream: in.serve,
+		Listener: listener, Network: engine.Network(), Auth: engine.Auth, InstanceStream: in.serve, InstanceRevision: exchange.Revision,
 		Logger: in.Log, CPUStarvationSlack: in.Scheduling.Slack, Schedule: &in.schedule,
 	})
 	in.contacts.closeTransport()
@@ -41,13 +41,14 @@ func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream
 		if err != nil && ctx.Err() == nil {
 			in.noteDialError(ctx, address, err)
 		}
+		if err == nil {
+			err = in.checkRelease(ctx, address, s)
+		}
 	}
 	askedAt := in.LeaseClock()
 	if err == nil {
 		defer context.AfterFunc(ctx, s.Close)()
-		if err = exchange.Send(s, in.withReport(request, address)); err == nil {
-			response, err = exchange.ReceiveResponse(s, request)
-		}
+		response, err = exchange.RoundTrip(s, in.withReport(request, address))
 	}
 	if err == nil {
 		in.noteMessage(address, &response)
@@ -73,15 +74,20 @@ func (in *Instance) exchange(ctx context.Context, address string, s *peer.Stream
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
+	in.noteFailureLocked(address, err)
+	if isNew {
+		in.peerAtLocked(address).TriedAt = startedAt
+	}
+	return response, nil, err
+}
+
+// noteFailureLocked takes in that an exchange with address has failed.
+func (in *Instance) noteFailureLocked(address string, err error) {
 	in.contacts.atLocked(address).calledAt = in.Uptime()
 	p := in.peerAtLocked(address)
 	p.Err = err
 	p.HasOtherCredentials = peer.MismatchOf(err) != 0
 	p.FailedAt = in.Uptime()
-	if isNew {
-		p.TriedAt = startedAt
-	}
-	return response, nil, err
 }
 
 // withReport adds this instance's report to a message for the instance at address.
@@ -115,6 +121,9 @@ func (in *Instance) serve(s *peer.Stream) {
 			_ = exchange.Send(s, exchange.Message{Rows: in.knownRows()}) // after a failure, the next receive fails too
 			continue
 		case request.Report == nil:
+			return
+		case request.Report.IsOfOlderRelease():
+			_ = exchange.Send(s, in.refuseOlder(request.Report.Address)) // the stream ends either way
 			return
 		}
 		in.noteMessage(request.Report.Address, &request)

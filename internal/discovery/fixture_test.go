@@ -123,7 +123,7 @@ func (in *testInstance) ask(hosts ...int) {
 
 // hear delivers a report whose sender lists the instance.
 func (in *testInstance) hear(r *report.Report) {
-	in.observe(&exchange.Message{Report: r, ListsYou: true})
+	in.observe(&exchange.Message{Report: r, ListsYou: true, ListsYourCluster: true})
 	synctest.Wait()
 }
 

@@ -1,7 +1,6 @@
 package discovery
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -92,9 +91,8 @@ func (in *Instance) learnRoleLocked(r *report.Report, listsUs bool) {
 	h := in.hosted
 	announced := new(report.Roles)
 	isFromLeader := r.Address == in.state.Leader() && r.HasQuorum()
-	knowsNoRoles := r.Address != in.state.Address() && r.NeedsVote() // a leader of release 6691710f has no newcomers
-	if isFromLeader && (r.Replica.Roles != nil || knowsNoRoles) {
-		announced = cmp.Or(r.Replica.Roles, announced)
+	if isFromLeader && r.Replica.Roles != nil {
+		announced = r.Replica.Roles
 		if h != nil {
 			h.setNewcomersLocked(announced.Newcomers)
 		}

@@ -46,7 +46,7 @@ func (in *Instance) planLoop() {
 		case l == nil || l.hosted != h:
 			l = &leadership{in: in, hosted: h, replica: h.node, since: in.Uptime(), settledAt: in.Uptime()}
 			l.failing = status.NewWaitLog(in.Env, &in.times, slog.LevelInfo)
-			l.catchUps = catchUpWatch{leader: h.ID, patience: in.times.Stuck}
+			l.catchUps = catchUpWatch{patience: in.times.Stuck}
 		}
 		in.mu.Unlock()
 		interval = in.times.Unit

@@ -156,7 +156,7 @@ func (in *Instance) ProbeRollout(isReady bool) string {
 }
 
 // rolloutLoop tries the listed addresses until a probe finds the instance ready. It cannot leave that to the founder,
-// which may be silent or of an earlier release.
+// which may be silent.
 func (in *Instance) rolloutLoop() {
 	for isActive := true; isActive && in.Sleep(in.times.Unit); {
 		in.mu.Lock()

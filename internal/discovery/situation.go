@@ -149,7 +149,7 @@ func hasUnlistedCandidate(s *state.State, now state.Time) bool {
 			return false
 		}
 		sender := s.Peers[r.Address]
-		listedAt := sender.HeardAt - cmp.Or(r.ListedFor, r.Uptime)
+		listedAt := sender.HeardAt - r.ListedFor
 		mayBeNewer := !s.List.WasNamed(r.Address) || !s.List.IsFromAfter(listedAt)
 		wouldFollow := r.Cluster == nil && sender.ListsUs
 		return mayBeNewer && (r.Follows(s.Cluster()) || wouldFollow)
@@ -169,7 +169,6 @@ func (l *leadership) describeInstanceLocked(address string) plan.InstanceInfo {
 		info.Zone = r.Zone
 		info.Machine = r.Machine
 		info.Age = max(r.Age, r.Uptime)
-		info.NeedsVote = r.NeedsVote()
 		info.Crashes = r.Crashes
 		info.InCrashLoop = r.InCrashLoop
 	}

@@ -72,7 +72,7 @@ func TestForwarderChoosesAVoter(t *testing.T) {
 	})
 	runOnTestbed(t, "that knows the call", func(t *testing.T, b *testbed) {
 		forwarder := b.forwarderTo("ours", succeed)
-		b.open(5, func(_ *fakeInstance, s *peer.Stream) { // an older release
+		b.open(5, func(_ *fakeInstance, s *peer.Stream) {
 			for _, err := s.Receive(); err == nil; _, err = s.Receive() {
 				_ = sendResult(s, errs.ErrFormat)
 			}
@@ -82,9 +82,7 @@ func TestForwarderChoosesAVoter(t *testing.T) {
 			_, err := forwarder.Forward(t.Context(), RetryNever, emptyRequest)
 			return err
 		}
-		err := forwardTo(5)
-		require.ErrorIs(t, err, errs.ErrNoQuorum)
-		require.ErrorContains(t, err, "upgrade it")
+		require.ErrorIs(t, forwardTo(5), errs.ErrNoQuorum)
 		time.Sleep(time.Second) // so that it is dialed again
 		require.NoError(t, forwardTo(5, 1))
 	})

@@ -10,17 +10,13 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
-	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
 // ErrNotServing is the error of a forwarded call that a replica has not begun, so that another may get it.
 var ErrNotServing = errors.New("its replica is not serving")
 
-var errOlderVoter = errors.New("it is of an older version, which serves the lock service only at its own address: upgrade it")
-
-// A serviceHello opens a stream for calls of the lock service. It is sent as a forwarded call, which earlier releases
-// answer with ErrFormat.
+// A serviceHello opens a stream for calls of the lock service. It is sent as a forwarded call.
 type serviceHello struct {
 	Method  string `json:"method"`
 	Cluster string `json:"cluster"` // ID of the cluster that the sender follows
@@ -56,9 +52,6 @@ func (e *Endpoint) openServiceStream(ctx context.Context, address, clusterID str
 	hello, _ := json.Marshal(serviceHello{methodServiceStream, clusterID}) // cannot fail for this type
 	if err := sendCall(ctx, s, hello, io.Discard); err != nil {
 		s.Close()
-		if errors.Is(err, errs.ErrFormat) {
-			return nil, errOlderVoter
-		}
 		return nil, ErrNotServing
 	}
 	return &serviceStream{Stream: s, address: address, closed: make(chan struct{}), pending: make(map[uint64]chan serviceFrame)}, nil

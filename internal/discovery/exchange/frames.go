@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 )
 
 const (
@@ -33,6 +34,14 @@ func ReceiveRequest(s *peer.Stream) (Message, error) {
 	return request, err
 }
 
+// RoundTrip sends a request, and reads its response.
+func RoundTrip(s *peer.Stream, request Message) (Message, error) {
+	if err := Send(s, request); err != nil {
+		return Message{}, err
+	}
+	return ReceiveResponse(s, request)
+}
+
 // ReceiveResponse reads the response to request.
 func ReceiveResponse(s *peer.Stream, request Message) (Message, error) {
 	if request.Proposal != nil { // a carryover grows with the number of locks and jobs
@@ -55,3 +64,6 @@ func Receive[T any](s *peer.Stream, limit int) (m T, err error) {
 type WrongResponse string
 
 func (e WrongResponse) Error() string { return string(e) }
+
+// ErrOlderRelease is the failure of an exchange with an instance of a release before d59d7776.
+const ErrOlderRelease = WrongResponse("the instance there " + errs.OlderRelease)

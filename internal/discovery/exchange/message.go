@@ -8,6 +8,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 )
 
+// Revision is the revision of the messages, which an instance names in its hello. Releases up to d59d7776 name none.
+const Revision = 1
+
 // A Message is a request or its response. At most one of the fields of a request is set.
 type Message struct {
 	Report           *report.Report  `json:"report,omitempty"`             // describes the sender; absent from a request with Link, Call or Table
@@ -23,7 +26,7 @@ type Message struct {
 	Promote    uint64           `json:"promote,omitempty"` // the replica that must become a voter
 	Link       *LinkRequest     `json:"link,omitempty"`    // turns the stream into a client's link
 	Call       json.RawMessage  `json:"call,omitempty"`    // an administrative call for the receiver's replica
-	Table      bool             `json:"table,omitempty"`   // asks for Rows; release 6691710f closes the stream
+	Table      bool             `json:"table,omitempty"`   // asks for Rows
 
 	// The fields of a response.
 	Refusal   string            `json:"refusal,omitempty"`   // why the request was not carried out

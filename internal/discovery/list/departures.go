@@ -139,8 +139,7 @@ func (all Sightings) LikelyFounders() Sightings {
 	return members
 }
 
-// Learn takes in what r says about the members of its cluster. own is this instance's list. The ages in the report of
-// an earlier release can show a restart, but are no proof that a member has ended.
+// Learn takes in what r says about the members of its cluster. own is this instance's list.
 func (all Sightings) Learn(r *report.Report, own *List, now time.Duration) {
 	for id, reported := range r.Sightings {
 		s := all[memberKey{r.Cluster.ID, id}]
@@ -148,9 +147,7 @@ func (all Sightings) Learn(r *report.Report, own *List, now time.Duration) {
 			continue
 		}
 		since := now - reported.Age
-		if r.CountsFromListing() {
-			s.since = min(s.since, since)
-		}
+		s.since = min(s.since, since)
 		isNewest := !s.hasReported || since > s.latestSince
 		if r.Hosts(r.Cluster, id) && isNewest {
 			s.hasReported = true
@@ -162,7 +159,7 @@ func (all Sightings) Learn(r *report.Report, own *List, now time.Duration) {
 		if r.Address == s.address && !r.CannotFound {
 			s.mayFound = true
 		}
-		if reported.Ended && r.CountsFromListing() {
+		if reported.Ended {
 			s.endedIn = r.List
 		}
 		if s.answer == nil && reported.List == own.Digest && own.Has(s.address) {

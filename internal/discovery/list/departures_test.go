@@ -43,17 +43,6 @@ func TestSightingsShowADeparture(t *testing.T) {
 	}
 }
 
-// Such a release counts from the start of the member's process, which may be long before the member was listed.
-func TestEarlierReleaseProvesNoDeparture(t *testing.T) {
-	const now = time.Hour
-	all, c, next := make(Sightings), clusterOf(1, 1, 2), listOf(now, 1, 3)
-	all.SetMembers(c, c.Voters(), now)
-	reported := map[uint64]report.Sighting{2: {Age: time.Hour, Ended: true}}
-	all.Learn(&report.Report{Cluster: c, List: next.Digest, Sightings: reported}, listOf(now, 1, 2, 3), now)
-	require.NotEmpty(t, all.HiddenBy(next))
-	require.Empty(t, all.HiddenBy(listOf(now+timing.MaxAnswerAge, 1, 3)))
-}
-
 func TestSightingsKeepMembers(t *testing.T) {
 	for _, tt := range []struct {
 		name          string

@@ -115,8 +115,7 @@ func (s Situation) wantedVoters() InstanceInfos {
 	if keepsSilentVoter(voters, able) {
 		return voters
 	}
-	allMustVote := slices.Concat(s.Staying(), s.Candidates).Has(func(m InstanceInfo) bool { return m.NeedsVote })
-	if len(able) == 0 || allMustVote {
+	if len(able) == 0 {
 		return able
 	}
 	proven := len(able.filter(InstanceInfo.isProven))

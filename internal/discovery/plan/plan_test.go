@@ -49,7 +49,6 @@ func TestPlan(t *testing.T) {
 		{"a newcomer displaces nobody", Situation{Members: all{voter, voter, voter, voter, voter}, Candidates: all{young(remote)}}, nil},
 		{"the second gets no vote", Situation{Members: all{voter, ready}}, nil},
 		{"nor does the fourth", Situation{Members: all{voter, voter, voter, ready}}, nil},
-		{"unless its release needs one", Situation{Members: all{voter, {CaughtUp: true, NeedsVote: true}}}, on(StepPromote, 2)},
 		{"newcomers get no majority", Situation{Members: all{voter, young(ready), young(ready)}}, nil},
 		{"nor beside a voter of unknown age", Situation{Members: all{voter, voter, unknown, young(ready), young(ready)}}, nil},
 		{"which delays no proven member", Situation{Members: all{voter, voter, unknown, ready, young(ready)}}, on(StepPromote, 4)},

@@ -18,7 +18,6 @@ type InstanceInfo struct {
 	newcomer    bool
 	Crashes     int // see report.Crashes
 	InCrashLoop bool
-	NeedsVote   bool // see report.NeedsVote
 
 	Voting   bool // it votes in every group
 	CaughtUp bool

@@ -17,23 +17,21 @@ type Report struct {
 	Groups  int           `json:"groups"`
 	Level   byte          `json:"level"` // the highest supported feature level
 
-	// Release 6691710f omits these three.
 	Age      time.Duration `json:"age,omitempty"`      // the longest uptime of its processes since a Shutdown; not the age of rule 2
 	Machine  string        `json:"machine,omitempty"`  // its boot ID
 	Resuming bool          `json:"resuming,omitempty"` // it has the replica of a former process, and waits for promises
 
-	// Release 21f55865 omits these too.
 	Crashes      int    `json:"crashes,omitempty"`       // how many of its processes in a row have ended without Shutdown
 	Recorded     string `json:"recorded,omitempty"`      // ID of the cluster whose replica it is resuming
 	WantsRestore bool   `json:"wants_restore,omitempty"` // it has a backup for the next cluster
 
-	// ListedFor is the time for which its answers have named the instance, and is never 0. Release afb84e41 omits it too.
+	// ListedFor is the time for which its answers have named the instance, and is never 0.
 	ListedFor time.Duration `json:"listed_for,omitempty"`
-	// InCrashLoop can outlast Crashes, which covers only the first minute of a process. Release afb84e41 omits it too.
+	// InCrashLoop can outlast Crashes, which covers only the first minute of a process.
 	InCrashLoop bool `json:"in_crash_loop,omitempty"`
 
 	Leaving     bool `json:"leaving,omitempty"`     // the instance is shutting down, or is Moving
-	Hurried     bool `json:"hurried,omitempty"`     // its Shutdown is running out of time; release 21f55865 ignores this
+	Hurried     bool `json:"hurried,omitempty"`     // its Shutdown is running out of time
 	Available   bool `json:"available,omitempty"`   // it would accept an invitation
 	CannotFound bool `json:"cannot_host,omitempty"` // it founds no cluster: it has Join, backs off after a failed replica, or defers to another process
 
@@ -50,27 +48,27 @@ type Report struct {
 
 	Answer *SharedAnswer `json:"answer,omitempty"` // its list, if that may replace earlier answers
 
-	// These fields show that a list is wrong. Release 6691710f omits them, and the clocks.
+	// These fields show that a list is wrong.
 	Unlisted bool   `json:"unlisted,omitempty"` // its list fails or lacks it
 	Rival    string `json:"rival,omitempty"`    // where a rival runs, if its own cluster has not run yet
 	Replaced string `json:"replaced,omitempty"` // ID of a cluster that must end, since one with higher tokens has run
 
-	// These fields concern a replica that the list may have dropped. Releases up to d59d7776 omit and ignore them.
+	// These fields concern a replica that the list may have dropped. Release d59d7776 omits and ignores them.
 	Moving           bool                     `json:"moving,omitempty"`             // it is Leaving only for another address, and may stay after all
 	Goodbye          bool                     `json:"goodbye,omitempty"`            // it is shutting down, and will never serve again
 	ListUnchangedFor time.Duration            `json:"list_unchanged_for,omitempty"` // see state.State.ListUnchangedFor
 	Awaits           map[string]time.Duration `json:"awaits,omitempty"`             // the replicas that may still serve, with the time waited for each
 
-	// These fields are only shown to operators. Release 6691710f omits them.
+	// These fields are only shown to operators.
 	Label  Label            `json:"label,omitzero"`
 	Labels map[uint64]Label `json:"labels,omitempty"` // of the members; set by the leader, and by all while there is none
 
-	// HostErr tells operators why its last replica has failed, until another has caught up. Releases up to afb84e41 omit it.
+	// HostErr tells operators why its last replica has failed, until another has caught up.
 	HostErr string `json:"host_error,omitempty"`
 
-	// SecretCount is only shown to operators. Releases up to afb84e41 omit it.
+	// SecretCount is only shown to operators.
 	SecretCount int `json:"secret_count,omitempty"`
-	// AcceptsOneCredential says that it accepts only one secret, or only plaintext. Releases up to afb84e41 omit it.
+	// AcceptsOneCredential says that it accepts only one secret, or only plaintext.
 	AcceptsOneCredential bool `json:"one_credential,omitempty"`
 
 	// These times are in Unix milliseconds.
@@ -92,15 +90,8 @@ func (r *Report) Hosts(c *Cluster, replica uint64) bool {
 	return r.Follows(c) && r.Replica != nil && r.Replica.ID == replica
 }
 
-// ChecksRivals reports whether the sender is newer than release 6691710f, which lacks the fields about wrong lists.
-func (r *Report) ChecksRivals() bool { return r.Clock != 0 }
-
-// CountsFromListing reports whether the sender counts the ages in its sightings from the listing of each member. Up to
-// release afb84e41, an instance counts from the start of the member's process.
-func (r *Report) CountsFromListing() bool { return r.ListedFor != 0 }
-
-// NeedsVote reports whether the sender is of release 6691710f, which is ready only once it votes or five others do.
-func (r *Report) NeedsVote() bool { return r.Age == 0 }
+// IsOfOlderRelease reports whether the sender runs a release before d59d7776. No rule gets to see such a report.
+func (r *Report) IsOfOlderRelease() bool { return r.ListedFor == 0 }
 
 // HasQuorum reports whether the instance hosts a replica that is in contact with its leaders.
 func (r *Report) HasQuorum() bool { return r.Cluster != nil && r.Replica != nil && r.Replica.Quorum }
@@ -118,7 +109,7 @@ type ReplicaState struct {
 	Retiring bool     `json:"retiring,omitempty"` // it is handing over its duties, or has done so
 	Drained  bool     `json:"drained,omitempty"`  // it has handed them over, and waits for its removal
 	Summary  *Summary `json:"summary,omitempty"`  // set by the leader
-	Roles    *Roles   `json:"roles,omitempty"`    // set by the leader, unless it is of release 6691710f
+	Roles    *Roles   `json:"roles,omitempty"`    // set by the leader
 }
 
 // Roles is what the leader has decided about its members. It is immutable.
@@ -145,8 +136,7 @@ type RaftState struct {
 	Leader uint64            `json:"leader,omitempty"` // of the first group
 	Voters map[uint64]string `json:"voters,omitempty"` // of the first group, with their addresses
 
-	// Progress changes while the replica catches up. It is 0 before the replica has opened, and once it is ready. Releases up
-	// to afb84e41 omit it.
+	// Progress changes while the replica catches up. It is 0 before the replica has opened, and once it is ready.
 	Progress uint64 `json:"progress,omitempty"`
 }
 

@@ -18,10 +18,8 @@ type Summary struct {
 	Groups    []locktype.GroupStatus `json:"groups"`
 
 	// SlotToken is the lowest token from which a slot of the fast tier continues. It is zero if no slot has an owner.
-	// Releases up to 21f55865 omit it.
 	SlotToken fencing.Token `json:"slot_token,omitzero"`
 
-	// Releases up to afb84e41 omit what follows.
 	Shortfall    *Shortfall `json:"shortfall,omitempty"`      // nil if the cluster has enough voters
 	OnOneMachine []uint64   `json:"on_one_machine,omitempty"` // the voters that share a machine, if they are a quorum
 }

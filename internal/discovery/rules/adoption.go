@@ -94,7 +94,7 @@ func mayMerge(s *state.State, r *report.Report) bool {
 // has followed. Only a leader's report tells.
 func hasLowerTokens(s *state.State, r *report.Report) (isLower, isKnown bool) {
 	knowsOtherToken := !s.Observed.Token.IsZero() && !s.Observed.TokenOf.Is(r.Cluster)
-	if s.Join || !r.ChecksRivals() || !knowsOtherToken {
+	if s.Join || !knowsOtherToken {
 		return false, true
 	}
 	lowest := r.Replica.Summary.LowestToken()

@@ -95,10 +95,6 @@ func TestAdoptionByAnEstablishedInstance(t *testing.T) {
 			in.answerFor(times.Stuck, 1, 3, 4)
 			in.message(3).ListsYourCluster = false
 		}, Adopt},
-		{"release 6691710f does not tell whom it lists", func(in *instance) {
-			in.from(3).Clock = 0
-			in.message(3).ListsYourCluster = false
-		}, Adopt},
 		{"a single member lists several members", func(in *instance) { in.leads(3, clusterOf(3, 1, 3)).List = "another" }, Adopt},
 		{"two single members have different lists", func(in *instance) {
 			in.follow(clusterOf(2, 2, 1))
@@ -139,7 +135,6 @@ func TestTokensMustNotFall(t *testing.T) {
 		}, ReportAsReplaced},
 		{"the sender is no leader", func(in *instance) { in.from(3).Replica.Summary = nil }, Ignore},
 		{"the instance has Join", func(in *instance) { in.Join = true }, Adopt},
-		{"the sender is of release 6691710f", func(in *instance) { in.from(3).Clock = 0 }, Adopt},
 		{"the token was of the same cluster", func(in *instance) {
 			in.from(3).Cluster = clusterOf(2, 2, 3, 4)
 			in.Abandon(in.now)

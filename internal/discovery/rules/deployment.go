@@ -76,7 +76,8 @@ func ForgettableAddresses(s *state.State, now state.Time) (addresses []string) {
 		}
 		p := s.Peers[address]
 		hasReportedLately := p != nil && p.Report != nil && now.Uptime-p.HeardAt <= memory
-		if isRunning || !hasReportedLately {
+		mayRunCluster := hasReportedLately || slices.Contains(s.Older(now), address)
+		if isRunning || !mayRunCluster {
 			addresses = append(addresses, address)
 		}
 	}

@@ -161,7 +161,7 @@ func (in *instance) promise(n int, process string) {
 // message returns the next message from host n. By default, its sender follows no cluster, and has this instance's list.
 func (in *instance) message(n int) *state.Message {
 	if in.inbox[n] == nil {
-		r := &report.Report{Address: addr(n), Groups: 1, Quiet: time.Hour, Clock: 1}
+		r := &report.Report{Address: addr(n), Groups: 1, Quiet: time.Hour}
 		in.inbox[n] = &state.Message{Report: r, ListsYou: true, ListsYourCluster: true}
 	}
 	return in.inbox[n]

@@ -48,8 +48,7 @@ func defersFounding(s *state.State, now state.Time) bool {
 	ownSeniority := seniority(s, now.Uptime, s.RecentCrashes(now))
 	for _, address := range first {
 		r := s.ReportFrom(now, address)
-		canFound := r != nil && !r.CannotFound && r.ChecksRivals() // a founder of release 6691710f lacks several safeguards
-		if !canFound {
+		if r == nil || r.CannotFound {
 			continue
 		}
 		isHealthier := isInCrashLoop && !r.InCrashLoop

@@ -34,7 +34,6 @@ func TestFounder(t *testing.T) {
 		}, addr(2)},
 		{"it has run for long enough", func(in *instance) { in.wait(timing.ProvenAge) }, addr(1)},
 		{"the older process cannot found", func(in *instance) { in.from(2).CannotFound = true }, addr(1)},
-		{"the older process is of release 6691710f", func(in *instance) { in.from(2).Clock = 0 }, addr(1)},
 		{"a silent instance may be able to", func(in *instance) {
 			in.Join = true
 			in.from(2).CannotFound = true

@@ -44,6 +44,9 @@ func DecideAgreement(s *state.State, now state.Time) Verdict {
 
 // listIsComplete demands that the list names every process that may be running, as far as this instance knows.
 func listIsComplete(s *state.State, now state.Time, members list.Sightings) Verdict {
+	if older := s.Older(now); len(older) > 0 { // rule 1, for a process whose report is refused
+		return Verdict{Unmet: NoOlderRelease, Addresses: older}
+	}
 	isMissing := func(r *report.Report) bool { return !s.List.Has(r.Address) && mayBelong(s, now, r) }
 	if r := s.FindReport(now, isMissing); r != nil { // rule 1
 		return Verdict{Unmet: AnswererIsListed, Report: r}

@@ -52,6 +52,12 @@ func IsFounderUnlisted(s *state.State) bool {
 	return isStartingCluster(s) && s.List.HasDropped(s.Address())
 }
 
+// MeetsOlderWhileFounding reports whether this instance must give up its new cluster because of an instance of an older
+// release. That instance may run a cluster, which this one could neither join nor tell to end.
+func MeetsOlderWhileFounding(s *state.State, now state.Time) bool {
+	return isStartingCluster(s) && len(s.Older(now)) > 0
+}
+
 // ShowsRival reports whether the sender of r is in contact with a running cluster other than this instance's.
 func ShowsRival(s *state.State, r *report.Report) bool {
 	heardQuorumLately := r.Cluster != nil && r.Cluster.Version > 0 && r.Quiet < s.Times.Settle
@@ -70,17 +76,20 @@ func RecentHost(s *state.State, now state.Time, r *report.Report) (listedAt time
 	if !r.FollowsOtherThan(s.Cluster()) || r.Replica == nil {
 		return 0, false
 	}
-	listedAt = now.Uptime - r.ListedFor // an earlier release does not say, so it always counts as new
+	listedAt = now.Uptime - r.ListedFor
 	mayBeHidden := !s.List.IsFromAfter(listedAt)
 	clusterHasRun := r.Running() || r.Cluster.Version > 0
 	return listedAt, mayBeHidden && clusterHasRun && mayBelong(s, now, r)
 }
 
-// rivalAddress returns an address at which a rival of this deployment runs while this instance's cluster has not run
-// yet, or "".
+// rivalAddress returns an address at which a rival of this deployment runs, or may run unseen in an older release, while
+// this instance's cluster has not run yet. Otherwise it returns "".
 func rivalAddress(s *state.State, now state.Time) string {
 	if s.Cluster() == nil || s.IsEstablished() {
 		return ""
+	}
+	if older := s.Older(now); len(older) > 0 {
+		return older[0]
 	}
 	showsRival := func(r *report.Report) bool {
 		isRecent := s.Peers[r.Address].HeardAt > s.FollowedSince() // an earlier report may show the cluster that has ended since

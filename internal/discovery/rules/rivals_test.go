@@ -90,7 +90,6 @@ func TestRecentHost(t *testing.T) {
 			in.from(3).Uptime = time.Hour
 			in.from(3).ListedFor = time.Second
 		}, true},
-		{"an earlier release does not say when it was listed", func(in *instance) { in.from(3).Uptime = time.Hour }, true},
 		{"it is of another deployment", func(in *instance) { in.message(3).ListsYou = false }, false},
 		{"rule 2 covers it", func(in *instance) { in.follow(in.from(3).Cluster) }, false},
 	})

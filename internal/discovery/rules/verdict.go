@@ -35,6 +35,8 @@ const (
 	AnswererIsListed Reason = "answerer_is_listed"
 	// RefuserIsListed is like AnswererIsListed, for a process with other credentials. Addresses has its address.
 	RefuserIsListed Reason = "a process with other credentials is listed"
+	// NoOlderRelease demands that no instance of an older release has responded lately, listed or not. Addresses has those that have.
+	NoOlderRelease Reason = "no instance runs an older release"
 	// EveryVoterCounts demands that each known member is listed, or proven to have ended. Addresses has the other members.
 	EveryVoterCounts Reason = "every_voter_counts"
 	// ReportsAreJudged demands that no other instance reports an obstacle. Report has an obstacle.

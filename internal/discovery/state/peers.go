@@ -1,6 +1,8 @@
 package state
 
 import (
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/report"
@@ -68,11 +70,12 @@ func (s *State) Hear(now Time, m *Message) (isLatest bool) {
 	if r.Running() {
 		p.RunningAt = now.Uptime
 	}
+	delete(s.olderAt, r.Address)
 	s.restartWaitFor(now, r)
 	s.inheritWaits(now, r)
 	p.Report = r
 	p.ListsUs = m.ListsYou
-	p.ListsOurCluster = m.ListsYourCluster || !r.ChecksRivals()
+	p.ListsOurCluster = m.ListsYourCluster
 	p.HeardAt = now.Uptime
 	p.Err = nil
 	p.HasOtherCredentials = false
@@ -81,6 +84,32 @@ func (s *State) Hear(now Time, m *Message) (isLatest bool) {
 		p.Promise = m.Promise
 	}
 	return true
+}
+
+// NoteOlder takes in that an instance of an older release has responded at address, or has called from there.
+func (s *State) NoteOlder(now Time, address string) {
+	if s.olderAt == nil {
+		s.olderAt = make(map[string]time.Duration)
+	}
+	maps.DeleteFunc(s.olderAt, func(_ string, at time.Duration) bool { return s.hasForgottenOlder(now, at) })
+	s.olderAt[address] = now.Uptime
+}
+
+// Older returns the addresses at which an instance of an older release may still run, sorted.
+func (s *State) Older(now Time) (addresses []string) {
+	for address, at := range s.olderAt {
+		if !s.hasForgottenOlder(now, at) {
+			addresses = append(addresses, address)
+		}
+	}
+	slices.Sort(addresses)
+	return addresses
+}
+
+// hasForgottenOlder reports whether an older instance has been silent for so long that every answer names it, or its
+// successors, if they still run. Its reports are refused, so nothing else tells of those members.
+func (s *State) hasForgottenOlder(now Time, heardAt time.Duration) bool {
+	return now.Uptime-heardAt >= max(s.Times.AnswerAge, s.SilenceLimit(now))
 }
 
 // SilenceLimit returns the time after which a silent instance or replica counts as unreachable.

@@ -65,6 +65,7 @@ type State struct {
 	Peers     map[string]*Peer // the other instances, by address
 	Sightings list.Sightings   // the known members
 	Observed  Observed
+	olderAt   map[string]time.Duration // see NoteOlder
 
 	// These fields are by address. See vanished.go.
 	Waits        map[string]Wait          // for the addresses of Vanished

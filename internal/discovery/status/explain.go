@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/discovery/list"
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/state"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
@@ -61,6 +63,8 @@ func (e Explainer) Founding(v rules.Verdict) string {
 	case rules.RefuserIsListed:
 		return health.Advise(e.NameOf(v.Addresses[0])+" is running with other credentials, and has left the discovery list",
 			"If that process belongs to this deployment, correct the secret and the list. Otherwise restart this instance")
+	case rules.NoOlderRelease:
+		return olderRelease(e.NameOf(v.Addresses[0])).String()
 	case rules.PromiseBinds:
 		return health.Advise(e.NameOf(v.Addresses[0])+" is not listed, but may have restarted since DNS cached the discovery list",
 			fmt.Sprintf("Wait up to %v for the cached list to expire", s.List.AnswerAge()))
@@ -112,6 +116,11 @@ func (e Explainer) Resumption(v rules.Verdict) string {
 		return "the other instances have had no time to answer"
 	}
 	return explainOther(v)
+}
+
+// olderRelease says that the named instance is refused for its release.
+func olderRelease(name string) health.Message {
+	return health.Message{Problem: name + " " + errs.OlderRelease, Step: strings.ToUpper(errs.UpgradeStep[:1]) + errs.UpgradeStep[1:]}
 }
 
 // explainOther covers the verdicts that have no text of their own.

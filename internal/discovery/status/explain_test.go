@@ -52,6 +52,7 @@ func TestTextOfAFounding(t *testing.T) {
 		{rules.Verdict{Unmet: rules.ListIsNoSample}, "the discovery list keeps changing"},
 		{rules.Verdict{Unmet: rules.ListHasSettled}, "Wait: the list must stay the same for 2s"},
 		{rules.Verdict{Unmet: rules.AnswererIsListed, Report: otherReport}, otherName + " is running, but is missing from the discovery list " + ownList},
+		{rules.Verdict{Unmet: rules.NoOlderRelease, Addresses: addrs(2)}, otherName + " runs a release before d59d7776"},
 		{rules.Verdict{Unmet: rules.RefuserIsListed, Addresses: addrs(2)}, otherName + " is running with other credentials"},
 		{rules.Verdict{Unmet: rules.PromiseBinds, Addresses: addrs(2, 3)}, otherName + " is not listed, but may have restarted"},
 		{rules.Verdict{Unmet: rules.EveryVoterCounts, Addresses: addrs(2, 3)}, "the replicas at [app-a (198.19.0.3:7000) " + otherName + "] are not listed"},

@@ -37,6 +37,9 @@ func (v *View) foundingObstacle() (health.Cause, string) {
 	if problem := v.Explain.ListProblem(); problem != "" {
 		return health.BadList, problem
 	}
+	if warning := v.olderWarning(); warning != "" {
+		return health.Mismatch, warning
+	}
 	cause := health.NoCluster
 	for _, address := range v.State.List.Addresses {
 		switch r := v.reportFrom(address); {

@@ -14,7 +14,7 @@ func TestNamesAreBounded(t *testing.T) {
 	const last = 2 * maxNamedReplicas
 	for id := uint64(2); id <= last; id++ {
 		names.Learn(&report.Report{
-			Address: addr(3), // with no label, as from release 6691710f
+			Address: addr(3), // with no label
 			Cluster: &report.Cluster{Members: []report.Member{{ID: 1, Address: addr(1)}, {ID: id, Address: addr(2)}}},
 			Labels:  map[uint64]report.Label{1: {Host: "a\nb"}, id: {Host: strings.Repeat("x", 1000)}},
 		}, nil, "")

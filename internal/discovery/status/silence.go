@@ -49,6 +49,9 @@ func (v *View) describeSilence(addresses []string) health.Message {
 			Problem: v.Names.Of(addresses[i]) + " responds with an error: " + printable.Escape(err.Error()),
 			Step:    stepForError(err),
 		}
+		if errors.Is(err, exchange.ErrOlderRelease) {
+			m = olderRelease(v.Names.Of(addresses[i]))
+		}
 		if len(silent) > 0 {
 			m.Details = health.DescribeSilence(silent)
 		}

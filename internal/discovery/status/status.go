@@ -71,7 +71,7 @@ func (v *View) AddStatus(s *locktype.Status, client health.Observation, hosted H
 		g.Queued = v.State.Observed.Queued[i]
 		s.Groups[i] = g
 	}
-	for _, warning := range []string{v.listWarning(), v.rivalWarning(), v.ClockWarning(), v.authWarning()} {
+	for _, warning := range []string{v.listWarning(), v.rivalWarning(), v.ClockWarning(), v.authWarning(), v.olderWarning()} {
 		if warning != "" {
 			s.Warnings = append(s.Warnings, warning)
 		}
@@ -202,6 +202,14 @@ func (v *View) rivalWarning() string {
 	}
 	return health.Advise("another cluster is running at "+r.Name()+", and does not share these locks",
 		"If it belongs to this deployment, make the discovery list include all instances. Otherwise give each deployment its own Options.Cluster")
+}
+
+// olderWarning names an instance that is refused for its release, or returns "".
+func (v *View) olderWarning() string {
+	if older := v.State.Older(v.Now()); len(older) > 0 {
+		return olderRelease(v.Names.Of(older[0])).String()
+	}
+	return ""
 }
 
 // healthWithErrors returns a copy of the health in s, with its errors.

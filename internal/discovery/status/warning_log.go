@@ -18,6 +18,7 @@ type Warnings struct {
 	resuming  string
 	list      string
 	rival     string
+	older     string
 	clock     string
 	shortfall string
 	machine   string
@@ -36,6 +37,7 @@ func (v *View) Warnings() Warnings {
 		resuming:  v.Explain.Resumption(rules.DecideResumption(s, v.Now())),
 		list:      v.listWarning(),
 		rival:     v.rivalWarning(),
+		older:     v.olderWarning(),
 		clock:     v.ClockWarning(),
 		shortfall: v.shortfallWarning(),
 		machine:   v.machineWarning(),
@@ -58,6 +60,7 @@ type WarningLog struct {
 
 	notReady, resuming, list *WaitLog
 	rival, clock, shortfall  *WaitLog
+	older                    *WaitLog
 	alone                    aloneLog
 	machine                  machineLog
 }
@@ -70,6 +73,7 @@ func NewWarningLog(env *proc.Env, times *timing.Times) *WarningLog {
 		resuming:  NewWaitLog(env, times, slog.LevelInfo),
 		list:      NewWaitLog(env, times, slog.LevelInfo),
 		rival:     NewWaitLog(env, times, slog.LevelWarn),
+		older:     NewWaitLog(env, times, slog.LevelWarn),
 		clock:     NewWaitLog(env, times, slog.LevelWarn),
 		shortfall: NewWaitLog(env, times, slog.LevelWarn),
 	}
@@ -82,6 +86,7 @@ func (l *WarningLog) Update(w Warnings) {
 	l.resuming.Update("the replica of the former process cannot be resumed yet", w.resuming)
 	l.list.Update("the discovery list is unusable", w.list)
 	l.rival.Update("the discovery list leads to another cluster", w.rival)
+	l.older.Update("an instance is refused", w.older)
 	l.clock.Update("the clocks of the instances differ", w.clock)
 	l.shortfall.Update("the cluster has too few voters", w.shortfall)
 	l.machine.update(l.env, w.machine)

@@ -13,7 +13,7 @@ func envWith(election time.Duration, short proc.DiscoveryTimes) *proc.Env {
 	return &proc.Env{Config: proc.Config{ElectionTimeout: election, Discovery: short}}
 }
 
-// Instances of earlier releases rely on these values.
+// Instances of the last release rely on these values.
 func TestReleasedDurations(t *testing.T) {
 	times := Derive(envWith(time.Second, proc.DiscoveryTimes{}))
 	require.Equal(t, 30*time.Second, times.AnswerAge)

@@ -17,6 +17,7 @@ type instanceHello struct {
 	Cluster         string        `json:"cluster"`
 	ElectionTimeout time.Duration `json:"election_timeout"`      // determines the interval of keepalives
 	PrefersTLS      bool          `json:"prefers_tls,omitempty"` // the sender has Auth.AllowPlaintext
+	Revision        int           `json:"revision,omitempty"`    // its Config.InstanceRevision
 }
 
 // DialInstance opens a stream to the instance at addr, whose Config.InstanceStream receives the other end.
@@ -61,7 +62,7 @@ func (t *Transport) serveInstance(raw net.Conn, first firstFrame) {
 }
 
 func (t *Transport) encodeInstanceHello() []byte {
-	h := instanceHello{Cluster: t.cfg.Self.Cluster, ElectionTimeout: t.cfg.Self.ElectionTimeout, PrefersTLS: t.cfg.Auth.AllowPlaintext}
+	h := instanceHello{Cluster: t.cfg.Self.Cluster, ElectionTimeout: t.cfg.Self.ElectionTimeout, PrefersTLS: t.cfg.Auth.AllowPlaintext, Revision: t.cfg.InstanceRevision}
 	payload, _ := json.Marshal(h) // cannot fail for this type
 	return payload
 }
@@ -92,5 +93,8 @@ func (t *Transport) newInstanceStream(raw, conn net.Conn, h instanceHello) (*Str
 		return nil, ErrClosed
 	}
 	c.startWatchdog()
-	return &Stream{c: c, in: bufio.NewReader(c.reader())}, nil
+	return &Stream{c: c, in: bufio.NewReader(c.reader()), instanceRevision: h.Revision}, nil
 }
+
+// InstanceRevision returns the Config.InstanceRevision of the other end of a stream between instances.
+func (s *Stream) InstanceRevision() int { return s.instanceRevision }

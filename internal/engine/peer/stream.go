@@ -15,6 +15,8 @@ type Stream struct {
 	in    *bufio.Reader
 	buf   []byte
 	limit int // see SetReceiveLimit; 0 means MaxPayload
+
+	instanceRevision int
 }
 
 // Stream opens a stream to replica at addr. The peer's Config.Stream receives the other end.

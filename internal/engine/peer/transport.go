@@ -52,6 +52,8 @@ type Config struct {
 	// InstanceStream, if set, serves each Stream that a process opens with DialInstance. The stream is closed when it
 	// returns.
 	InstanceStream func(s *Stream)
+	// InstanceRevision is the revision of the messages that this process sends over such streams.
+	InstanceRevision int
 	// Authorized, if set, reports whether messages may be exchanged with a replica that has the given disk ID (the ID
 	// of its data directory). It is called for every message. An unauthorized message is dropped, and an inbound one
 	// also closes its connection.

@@ -65,7 +65,7 @@ var mayImport = map[string][]string{
 	"internal/fast":               role("internal/lockservice", "internal/server/tenant", "internal/client", "internal/server", "internal/session", "internal/protocol", "internal/protocol/mux", "internal/cluster/local", "internal/cluster/members", "internal/engine/memlog", "internal/engine/raft", "internal/link"),
 	"internal/discovery/timing":   {"internal/pkg/proc"},
 	"internal/discovery/report":   {"fencing", "locktype", "internal/pkg/printable"},
-	"internal/discovery/exchange": {"internal/cluster/backup", "internal/discovery/report", "internal/engine/peer"},
+	"internal/discovery/exchange": {"internal/cluster/backup", "internal/discovery/report", "internal/engine/peer", "internal/pkg/errs"},
 	"internal/discovery/plan":     {"internal/cluster/members", "internal/discovery/report", "internal/discovery/timing", "internal/pkg/limits"},
 	"internal/discovery/record":   {"internal/discovery/report"},
 	"internal/discovery/dir":      {"internal/discovery/timing", "internal/engine/datadir", "internal/pkg/errs", "internal/private", "internal/discovery/record", "internal/discovery/rules"},
