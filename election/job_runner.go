@@ -104,7 +104,7 @@ func (r *jobRunner) now() int64 { return door.Core(r.node).JobClock() }
 // plan reads the job's record, which writes no log entry.
 func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
 	n := door.Core(r.node)
-	registers, mayBeRestored, err := n.RegistersOfJob(ctx, r.name)
+	registers, err := n.RegistersOfJob(ctx, r.name)
 	if err != nil {
 		return cron.Plan{}, err
 	}
@@ -113,7 +113,6 @@ func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
 		r.planner.Start = start // at first, and after the clock was set
 	}
 	record := cron.RecordOf(r.name, r.withUnstored(registers), now-min(n.ClockLead(), 0).Milliseconds())
-	record.MayBeRestored = mayBeRestored
 	r.showLosses(&record)
 	if succeeded := record.Succeeded.ClaimedAt; !succeeded.Equal(r.lastSuccess) {
 		r.lastSuccess = succeeded

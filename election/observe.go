@@ -106,8 +106,7 @@ func Observe(ctx context.Context, node *quorumlock.Node, name string) iter.Seq2[
 	}
 }
 
-// An observer derives the leader of one election from Watch events. A replica of an earlier release matches the name
-// as a prefix, so the observer skips the events of other locks.
+// An observer derives the leader of one election from Watch events.
 type observer struct {
 	node        *node.Node
 	name        string
@@ -167,18 +166,14 @@ func (o *observer) handleEvent(e quorumlock.Event) {
 	switch e.Kind {
 	case quorumlock.EventSnapshot:
 		for _, l := range e.Locks {
-			if l.Name == o.name {
-				o.current, o.requestSeq = leaderFromLock(l)
-			}
+			o.current, o.requestSeq = leaderFromLock(l)
 		}
 	case quorumlock.EventSynced:
 		o.synced = true
 	case quorumlock.EventMissed:
 		o.current, o.synced = Leader{}, false
 	default:
-		if e.Name == o.name {
-			o.applyChange(e)
-		}
+		o.applyChange(e)
 	}
 }
 

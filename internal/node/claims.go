@@ -81,7 +81,7 @@ func (n *Node) recordBeforeSkip(ctx context.Context, job string, planned time.Ti
 
 // LastClaim returns a job's record, or the zero value if no run has been claimed. The read is linearizable.
 func (n *Node) LastClaim(ctx context.Context, job string) (locktype.JobInfo, error) {
-	registers, _, err := n.RegistersOfJob(ctx, job)
+	registers, err := n.RegistersOfJob(ctx, job)
 	if err != nil || len(registers) == 0 || registers[0].Name != job {
 		return locktype.JobInfo{}, err
 	}

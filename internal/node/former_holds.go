@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"io"
 	"slices"
 	"sync"
@@ -13,8 +12,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
-	"github.com/quorumlock/quorumlock/internal/pkg/errs"
-	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/session"
 )
 
@@ -93,11 +90,7 @@ func (f *formerHolds) retry(call func(ctx context.Context, timeout time.Duration
 		if err == nil {
 			return true
 		}
-		delay := delays.Next()
-		if errors.Is(err, errs.ErrFormat) { // a leader of an earlier release refuses until it is upgraded
-			delay = limits.MinTTLElectionTimeouts * m.ElectionTimeout
-		}
-		if !m.Sleep(delay) {
+		if !m.Sleep(delays.Next()) {
 			return false
 		}
 	}

@@ -20,7 +20,7 @@ type forwardingService struct {
 	caller *link.Caller
 }
 
-// Open refuses the call itself, because a voter of an earlier release would open the session.
+// Open refuses the call itself, because a voter of d59d7776 would open the session.
 func (s forwardingService) Open(_ context.Context, owner string, ttl time.Duration) (string, time.Duration, error) {
 	return "", 0, lockservice.UnnumberedOpenError(owner, ttl)
 }

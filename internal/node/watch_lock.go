@@ -13,8 +13,7 @@ import (
 // ErrContactLost ends a sequence of WatchLock.
 var ErrContactLost = errors.New("quorumlock: lost contact with a quorum")
 
-// WatchLock is like quorumlock.Node.Watch for a single lock. A replica of an earlier release takes the name for a
-// prefix, so the caller must skip the events of other locks.
+// WatchLock is like quorumlock.Node.Watch for a single lock.
 //
 // Unless ctx allows stale reads, the sequence ends with ErrContactLost once the node has lost contact with a quorum.
 // session.Manager.AwaitContact tells when to watch again.

@@ -31,11 +31,7 @@ type Claims struct {
 	timeout time.Duration
 	sem     chan struct{} // FIFO semaphore: holds a value while no claim is in flight
 
-	*openRuns // a pointer, because released modules share this type, and it must stay comparable
-}
-
-// openRuns are the runs of which this process does not know yet whether they were lost. Claims.sem guards the fields.
-type openRuns struct {
+	// These are about the runs of which this process does not know yet whether they were lost. sem guards them.
 	unconfirmed  []unconfirmedRun
 	isWatching   bool  // watch is running
 	lastReported int64 // the tick of the last run that was found lost; two entries may cover the same run
@@ -43,7 +39,7 @@ type openRuns struct {
 
 // NewClaims returns the Claims for a job. Each claim is abandoned after timeout.
 func NewClaims(r Register, job string, timeout time.Duration) *Claims {
-	c := &Claims{Lateness: timeout, store: r, job: job, timeout: timeout, sem: make(chan struct{}, 1), openRuns: new(openRuns)}
+	c := &Claims{Lateness: timeout, store: r, job: job, timeout: timeout, sem: make(chan struct{}, 1)}
 	if n, ok := r.(*quorumlock.Node); ok {
 		c.node = door.Core(n)
 		c.store = c.node // the public ClaimTime hides node.ErrSkipped

@@ -1,7 +1,6 @@
 package node_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"testing"
@@ -18,19 +17,19 @@ import (
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
-// claimSimilarJobs creates registers whose names begin with "tenant". It returns the registers of that job, and the others.
-func claimSimilarJobs(t *testing.T, n *quorumlock.Node) (own, others []string) {
+// claimSimilarJobs creates registers whose names begin with "tenant". It returns the registers of that job.
+func claimSimilarJobs(t *testing.T, n *quorumlock.Node) (own []string) {
 	own = []string{"tenant", "tenant" + cron.MarkPrefix + "of-a-later-release", "tenant" + cron.ScheduleMark, "tenant" + cron.SucceededMark}
-	others = []string{"tenant 1", "tenant#1", "tenant/1", "tenant/1" + cron.ScheduleMark}
+	others := []string{"tenant 1", "tenant#1", "tenant/1", "tenant/1" + cron.ScheduleMark}
 	for _, name := range append(others, own...) {
 		_, err := n.ClaimTick(t.Context(), name, 1)
 		require.NoError(t, err)
 	}
-	return own, others
+	return own
 }
 
 func registerNames(t *testing.T, n *quorumlock.Node, job string) (names []string) {
-	registers, _, err := door.Core(n).RegistersOfJob(t.Context(), job)
+	registers, err := door.Core(n).RegistersOfJob(t.Context(), job)
 	require.NoError(t, err)
 	for _, r := range registers {
 		names = append(names, r.Name)
@@ -41,7 +40,7 @@ func registerNames(t *testing.T, n *quorumlock.Node, job string) (names []string
 func TestRegistersOfJobAtAnInstance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := locktest.New(t, locktest.Config{Instances: 1, Seed: testenv.Seed(t)}).Node(1)
-		own, _ := claimSimilarJobs(t, n)
+		own := claimSimilarJobs(t, n)
 		require.Equal(t, own, registerNames(t, n, "tenant"))
 		require.Empty(t, registerNames(t, n, "ten"))
 	})
@@ -55,31 +54,11 @@ func TestRegistersOfJobAcrossGroupsNeedOnlyTheJobsPermission(t *testing.T) {
 			}
 			return nil
 		}}
-		own, _ := claimSimilarJobs(t, l.Node(1))
+		own := claimSimilarJobs(t, l.Node(1))
 		require.Equal(t, own, registerNames(t, l.Node(2), "tenant"))
 		c := client()
 		require.Equal(t, own, registerNames(t, c, "tenant"))
-		_, _, err := door.Core(c).RegistersOfJob(t.Context(), "tenant/1")
+		_, err := door.Core(c).RegistersOfJob(t.Context(), "tenant/1")
 		require.ErrorIs(t, err, quorumlock.ErrDenied)
-	})
-}
-
-// A hintlessStream renames the hint, so that it is an unknown key, as it is to a replica of an earlier release.
-type hintlessStream struct{ link.Stream }
-
-func (s hintlessStream) Send(frame []byte) error {
-	return s.Stream.Send(bytes.ReplaceAll(frame, []byte(`"OneJob"`), []byte(`"______"`)))
-}
-
-func TestRegistersOfJobFromAReplicaThatIgnoresTheHint(t *testing.T) {
-	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		own, others := claimSimilarJobs(t, l.Node(1))
-		c, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{}, func(ctx context.Context) (link.Stream, error) {
-			stream, err := l.Dial(ctx)
-			return hintlessStream{stream}, err
-		})
-		require.NoError(t, err)
-		defer c.Close()
-		require.ElementsMatch(t, append(others, own...), registerNames(t, c, "tenant"))
 	})
 }

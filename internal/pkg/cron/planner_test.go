@@ -51,21 +51,20 @@ func TestPlanOfASurvivor(t *testing.T) {
 // A process starts at minute 4.5, after an outage.
 func TestPlanOfANewProcess(t *testing.T) {
 	s := mustSchedule(t, Every(time.Minute))
-	record := func(since float64, mayBeRestored bool) Record {
-		return Record{Claimed: tick(1), Succeeded: tick(1), Registration: Registration{at(since), s.fingerprint(at(since))}, MayBeRestored: mayBeRestored}
+	record := func(since float64) Record {
+		return Record{Claimed: tick(1), Succeeded: tick(1), Registration: Registration{at(since), s.fingerprint(at(since))}}
 	}
 	for name, c := range map[string]struct {
 		record               Record
 		claimsFrom, run, due int64
 		missed, unknown      uint64
 	}{
-		"registered":                       {record: record(.5, false), run: at(4), missed: 2, due: at(2)},
-		"registered in the future":         {record: record(1000, false), run: at(4), missed: 2, due: at(2)},
-		"read from an older replica":       {record: record(.5, true), missed: 3, due: at(2)},
+		"registered":                       {record: record(.5), run: at(4), missed: 2, due: at(2)},
+		"registered in the future":         {record: record(1000), run: at(4), missed: 2, due: at(2)},
 		"unknown to a young cluster":       {claimsFrom: at(3.5), unknown: 1, due: at(5)},
 		"older than its cluster":           {claimsFrom: at(4.4), unknown: 1, due: at(5)},
-		"registered in a first deployment": {record: Record{Registration: record(3.5, false).Registration}, claimsFrom: at(4.4), unknown: 1, due: at(4)},
-		"registered in an earlier cluster": {record: Record{Registration: record(3.5, false).Registration, IsRestored: true}, claimsFrom: at(4.4), missed: 1, due: at(4)},
+		"registered in a first deployment": {record: Record{Registration: record(3.5).Registration}, claimsFrom: at(4.4), unknown: 1, due: at(4)},
+		"registered in an earlier cluster": {record: Record{Registration: record(3.5).Registration, IsRestored: true}, claimsFrom: at(4.4), missed: 1, due: at(4)},
 		"new in an old cluster":            {claimsFrom: at(-60), due: at(5)},
 	} {
 		t.Run(name, func(t *testing.T) {

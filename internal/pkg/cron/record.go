@@ -95,8 +95,6 @@ type Record struct {
 	Losses                     Losses
 	Registration, Upcoming     Registration
 	IsRestored                 bool // the Registration is from another cluster, which may have had later claims
-	// MayBeRestored means that the replica may be too old to set JobInfo.Restored.
-	MayBeRestored bool
 
 	attempted locktype.JobInfo // the register of Attempt, with its run as the tick
 	limit     int64            // a later time is from a clock that was ahead
