@@ -256,7 +256,7 @@ func (a *Admin) ForgetJob(ctx context.Context, job string) error {
 	if err := check.ContextAndName(ctx, job); err != nil {
 		return err
 	}
-	return a.node.impl().ForgetJob(ctx, job)
+	return a.node.whole().Jobs().ForgetJob(ctx, job)
 }
 
 // Backup writes the state of the running cluster to w. Replicas only.

@@ -57,7 +57,7 @@ func Live(node *quorumlock.Node, checks ...func() error) http.Handler {
 // and the health level.
 func Ready(node *quorumlock.Node) http.Handler {
 	return probe(node, func(ctx context.Context) (string, error) {
-		s, report := door.Core(node).Diagnose()
+		s, report := door.Diagnose(node)
 		if s.Err != nil {
 			return "", s.Err
 		}
@@ -65,8 +65,8 @@ func Ready(node *quorumlock.Node) http.Handler {
 		if reason := door.Core(node).ProbeRollout(err == nil); reason != "" {
 			return "ok: " + reason, nil
 		}
-		refusal := door.Core(node).CheckRollout(ctx, err == nil)
-		return "ok", cmp.Or(refusal, err) // the refusal may be why the node is not ready
+		refusal := door.Core(node).CheckCredentials(ctx, err == nil)
+		return "ok", cmp.Or(refusal, err, door.Elections(node).CheckRollout()) // the refusal may be why the node is not ready
 	})
 }
 

@@ -196,7 +196,7 @@ var pagesServedBeforeID = map[string]bool{"cluster": true, "busiest": true}
 
 // status also reports whether the node is an instance in a grace period, during which its client has no link.
 func (h *handler) status() (s quorumlock.Status, inGrace bool) {
-	s, report := door.Core(h.node).Diagnose()
+	s, report := door.Diagnose(h.node)
 	return s, report.Cause == health.GracePeriod && h.deployment() == raft.WithDiscover
 }
 

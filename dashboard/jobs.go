@@ -33,7 +33,7 @@ func (h *handler) loadJobs(ctx context.Context, r *http.Request) (any, error) {
 	}
 	h.describeReplicaClaimants(ctx, v.Jobs.Jobs)
 	h.describeClientClaimants(ctx, v.Jobs.Jobs)
-	nextRuns := door.Core(h.node).NextRuns()
+	nextRuns := &door.Jobs(h.node).NextRuns
 	for i, job := range v.Jobs.Jobs {
 		v.Rows = append(v.Rows, jobRow{Job: job, LastSuccess: infos[i].LastSuccess, NextRun: nextRuns.Get(job.Name)})
 	}

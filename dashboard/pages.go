@@ -125,7 +125,7 @@ func (h *handler) loadCluster(ctx context.Context) clusterPage {
 	if errors.Is(err, errStarting) { // the health already explains the wait
 		err = nil
 	}
-	s, report := door.Core(h.node).Diagnose()
+	s, report := door.Diagnose(h.node)
 	warnings := slices.DeleteFunc(s.Warnings, func(w string) bool { return w == s.Health.String() })
 	report = report.AfterQuorumCheck(err)
 	s.Health = report.Health

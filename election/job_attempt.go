@@ -61,7 +61,7 @@ func (r *jobRunner) claim(ctx context.Context, hold *quorumlock.Hold, plan *cron
 	if r.planner.AtLeastOnce {
 		return r.node.ClaimTick(detached, r.name, plan.Claim)
 	}
-	won, _, err = door.Core(r.node).ClaimRun(detached, r.name, cron.Time(plan.Claim))
+	won, _, err = door.Jobs(r.node).ClaimRun(detached, r.name, cron.Time(plan.Claim))
 	if errors.Is(err, node.ErrSkipped) {
 		if run != 0 { // the cluster was replaced after the plan
 			r.reportMiss(cron.Miss{Runs: cron.Runs{First: run, Last: run, Count: 1}, Cause: err})

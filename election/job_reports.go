@@ -49,11 +49,11 @@ func (r *jobRunner) reportMiss(m cron.Miss) {
 func (r *jobRunner) reportMissLocally(m cron.Miss) {
 	if m.Unknown.Count > 0 {
 		r.planner.Settle(m.Unknown.Last)
-		door.Core(r.node).ReportUnknown(r.log, r.name, m.Unknown, m.Cause)
+		door.Jobs(r.node).ReportUnknown(r.log, r.name, m.Unknown, m.Cause)
 	}
 	if m.Count > 0 {
 		r.planner.Settle(m.Last)
-		door.Core(r.node).ReportSkipped(r.log, r.name, m.Runs, m.Cause)
+		door.Jobs(r.node).ReportSkipped(r.log, r.name, m.Runs, m.Cause)
 	}
 }
 
@@ -73,15 +73,15 @@ func (r *jobRunner) keepFinalStats() {
 		hasLostRun = !s.LastFailure.IsZero() || !s.LastSkip.IsZero()
 	})
 	if hasLostRun {
-		r.env.Clock.AfterFunc(finalStatsLifetime, door.Core(r.node).JobStats().Keep(r.name))
+		r.env.Clock.AfterFunc(finalStatsLifetime, door.Jobs(r.node).Stats.Keep(r.name))
 	}
 }
 
 // showNextRun tells the dashboard the next planned time. JobStats.Due would not do, since it stays at a run that has failed.
 func (r *jobRunner) showNextRun(planned int64) {
-	door.Core(r.node).NextRuns().Update(r.name, func(next *time.Time) { *next = cron.Time(planned) })
+	door.Jobs(r.node).NextRuns.Update(r.name, func(next *time.Time) { *next = cron.Time(planned) })
 }
 
 func (r *jobRunner) updateStats(update func(*quorumlock.JobStats)) {
-	door.Core(r.node).JobStats().Update(r.name, update)
+	door.Jobs(r.node).Stats.Update(r.name, update)
 }

@@ -99,12 +99,12 @@ func (r *jobRunner) workUntilIdle(ctx context.Context) (next int64, err error) {
 	}
 }
 
-func (r *jobRunner) now() int64 { return door.Core(r.node).JobClock() }
+func (r *jobRunner) now() int64 { return door.Jobs(r.node).JobClock() }
 
 // plan reads the job's record, which writes no log entry.
 func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
 	n := door.Core(r.node)
-	registers, err := n.RegistersOfJob(ctx, r.name)
+	registers, err := door.Jobs(r.node).RegistersOfJob(ctx, r.name)
 	if err != nil {
 		return cron.Plan{}, err
 	}
@@ -124,7 +124,7 @@ func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
 		return cron.Plan{}, r.planner.Schedule.Err()
 	}
 	r.reportMiss(r.planner.Unrecorded(&record))
-	from, _ := n.ClaimsFrom()
+	from, _ := n.ClusterStart()
 	plan, due := r.planner.Plan(&record, now, max(from.UnixMilli(), 0))
 	r.updateStats(func(s *quorumlock.JobStats) {
 		s.Due, s.LastSuccess = cron.Time(due), cmp.Or(record.Succeeded.ClaimedAt, s.LastSuccess)

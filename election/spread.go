@@ -68,7 +68,7 @@ func Spread(ctx context.Context, node *quorumlock.Node, prefix string,
 	log := logqueue.New(cmp.Or(c.log, door.Core(node).Logger()))
 	c.log = log.With("spread", prefix)
 	defer logqueue.Flush(c.log, logFlushTimeout)
-	stats := door.Core(node).SpreadStats()
+	stats := &door.Elections(node).Spreads
 	defer stats.Retain(prefix)()
 	if stats.IsShared(prefix) {
 		c.log.Warn("this node already has a spread with this prefix, and each key goes to only one of them")
@@ -115,5 +115,5 @@ type spreadCall struct {
 func (s *spreadCall) wake() { proc.Signal(s.changed) }
 
 func (s *spreadCall) updateStats(update func(*quorumlock.SpreadStats)) {
-	door.Core(s.node).SpreadStats().Update(s.prefix, update)
+	door.Elections(s.node).Spreads.Update(s.prefix, update)
 }

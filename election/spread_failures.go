@@ -27,7 +27,7 @@ type keyFailure struct {
 
 // set counts a key as failing until clear is called.
 func (f *keyFailures) set(key, what string, err error, blamesMember bool) {
-	failure := keyFailure{removeWarning: door.Core(f.node).ReportElectionFailure(f.prefix+key, what, err), blamesMember: blamesMember}
+	failure := keyFailure{removeWarning: door.Elections(f.node).AddFailure(f.prefix+key, what, err), blamesMember: blamesMember}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.clearLocked(key)

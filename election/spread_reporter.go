@@ -86,7 +86,7 @@ func (r *spreadReporter) count(own quorumlock.SpreadStats) {
 // isCrowded reports whether this process runs more than one and a half shares of the keys of all its spreads, and one key.
 func (r *spreadReporter) isCrowded(receivers int) bool {
 	var spreads, listed, held int
-	for s := range door.Core(r.node).SpreadStats().Values() {
+	for s := range door.Elections(r.node).Spreads.Values() {
 		spreads++
 		listed += s.Keys
 		held += s.Leading
@@ -111,7 +111,7 @@ func (r *spreadReporter) holdRollout(mustWait bool) {
 	switch {
 	case mustWait && r.resumeRollout == nil:
 		reason := fmt.Sprintf("spread %s has never got its list of keys in this process, although other processes may get it. The log has any error", check.Quote(r.prefix))
-		r.resumeRollout = door.Core(r.node).HoldRollout(reason)
+		r.resumeRollout = door.Elections(r.node).HoldRollout(reason)
 	case !mustWait && r.resumeRollout != nil:
 		r.resumeRollout()
 		r.resumeRollout = nil

@@ -27,7 +27,7 @@ func (w *standingWarning) set(call *spreadCall, problem string, err error) {
 	w.clear()
 	withStack(call.log, err).Warn(problem, "err", err)
 	w.text = text
-	w.remove = door.Core(call.node).AddWarning(text)
+	w.remove = door.Elections(call.node).AddWarning(text)
 }
 
 func (w *standingWarning) clear() {

@@ -53,7 +53,7 @@ func (w *staleWarning) record(termErr, err error) {
 	w.remove = nil
 	w.streak.record(termErr, err)
 	if w.streak.needsWarning() {
-		w.remove = door.Core(w.node).ReportElectionFailure(w.name, writesAreStale, err)
+		w.remove = door.Elections(w.node).AddFailure(w.name, writesAreStale, err)
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"context"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/assembly"
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
@@ -16,8 +18,19 @@ import (
 // The root is initialized before any package that imports it, so a mistake here fails every test at its start.
 var options = node.RootOptions.(node.OptionsAccess[quorumlock.Options])
 
+func whole(n *quorumlock.Node) *assembly.Node { return (*assembly.Node)(n) }
+
 // Core returns the part of a node that knows locks and the cluster.
-func Core(n *quorumlock.Node) *node.Node { return (*node.Node)(n) }
+func Core(n *quorumlock.Node) *node.Node { return whole(n).Core() }
+
+// Jobs returns the part of a node that claims and counts the runs of scheduled jobs.
+func Jobs(n *quorumlock.Node) *node.Registry { return whole(n).Jobs() }
+
+// Elections returns the statistics and warnings of a node's elections and spreads.
+func Elections(n *quorumlock.Node) *node.Reports { return whole(n).Elections() }
+
+// Diagnose is like the node's Status, and also returns the cause of the health.
+func Diagnose(n *quorumlock.Node) (quorumlock.Status, health.Report) { return whole(n).Diagnose() }
 
 // Session returns the implementation of a session.
 func Session(s *quorumlock.Session) *session.Session { return (*session.Session)(s) }
@@ -31,7 +44,7 @@ func Overrides(o *quorumlock.Options) *node.Overrides { return options.Overrides
 // Connect opens a client, which is a node without a replica, and returns it once a replica has responded. It ignores the
 // options for a replica or for the cluster.
 func Connect(ctx context.Context, o quorumlock.Options, r link.Route) (*quorumlock.Node, error) {
-	n, err := node.OpenClient(ctx, options.ClientConfig(o), r)
+	n, err := assembly.New(node.OpenClient(ctx, options.ClientConfig(o), r))
 	return (*quorumlock.Node)(n), err
 }
 

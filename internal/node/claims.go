@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 )
@@ -18,14 +19,14 @@ import (
 var ErrSkipped = errors.New("it was planned before this cluster began, and an earlier cluster may have run it")
 
 // ClaimTick implements the public method.
-func (n *Node) ClaimTick(ctx context.Context, job string, tick int64) (bool, error) {
-	won, _, err := n.evictor.claim(ctx, job, func() (bool, locktype.JobInfo, error) { return n.manager.ClaimTick(ctx, job, tick) })
+func (r *Registry) ClaimTick(ctx context.Context, job string, tick int64) (bool, error) {
+	won, _, err := r.evictor.claim(ctx, job, func() (bool, locktype.JobInfo, error) { return r.manager.ClaimTick(ctx, job, tick) })
 	return won, err
 }
 
 // ClaimTime implements the public method, except that it returns ErrSkipped to every caller of a skipped run.
-func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error) {
-	m := n.manager
+func (r *Registry) ClaimTime(ctx context.Context, job string, planned time.Time) (bool, error) {
+	m := r.manager
 	if err := check.Name(job); err != nil { // a TickError would quote the whole name
 		return false, err
 	}
@@ -35,22 +36,22 @@ func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bo
 	if now := m.Clock.Now(); planned.Sub(now) > limits.MaxTickAhead {
 		return false, &locktype.TickError{Job: job, Planned: planned, Now: now}
 	}
-	knownCluster, _ := n.ClaimsFrom()
-	record, err := n.recordBeforeSkip(ctx, job, planned)
+	knownCluster, _ := r.core.ClusterStart()
+	record, err := r.recordBeforeSkip(ctx, job, planned)
 	if err != nil {
 		return false, err
 	}
-	won, last, err := n.ClaimRun(ctx, job, planned)
+	won, last, err := r.ClaimRun(ctx, job, planned)
 	now := m.Clock.Now() // other processes may have claimed later runs during the call
 	switch {
-	case errors.Is(err, ErrSkipped) && n.KnowsEarlierCluster(knownCluster, record):
-		n.ReportSkipped(n.JobLogger(job), job, cron.RunsAt(planned), ErrSkipped)
+	case errors.Is(err, ErrSkipped) && r.KnowsEarlierCluster(knownCluster, record):
+		r.ReportSkipped(r.JobLogger(job), job, cron.RunsAt(planned), ErrSkipped)
 	case errors.Is(err, ErrSkipped):
-		n.ReportUnknown(n.JobLogger(job), job, cron.RunsAt(planned), ErrSkipped)
+		r.ReportUnknown(r.JobLogger(job), job, cron.RunsAt(planned), ErrSkipped)
 	case err == nil && last.Skipped:
 		err = skipError(job, planned)
-		if n.KnowsEarlierCluster(knownCluster, record) {
-			n.showSkip(job, last.ClaimedAt)
+		if r.KnowsEarlierCluster(knownCluster, record) {
+			r.showSkip(job, last.ClaimedAt)
 		}
 	case err == nil && !won && time.UnixMilli(last.Tick).Sub(now) > limits.MaxTickAhead:
 		err = &locktype.TickError{Job: job, Planned: planned, Now: now, Last: last}
@@ -60,8 +61,8 @@ func (n *Node) ClaimTime(ctx context.Context, job string, planned time.Time) (bo
 
 // recordBeforeSkip returns the job's record if the run may precede the cluster, and otherwise the zero value. The claim
 // would overwrite the evidence of an earlier cluster.
-func (n *Node) recordBeforeSkip(ctx context.Context, job string, planned time.Time) (record locktype.JobInfo, err error) {
-	from, applies := n.ClaimsFrom()
+func (r *Registry) recordBeforeSkip(ctx context.Context, job string, planned time.Time) (record locktype.JobInfo, err error) {
+	from, applies := r.core.ClusterStart()
 	mayPrecedeCluster := applies && (from.IsZero() || planned.Before(from))
 	if !mayPrecedeCluster {
 		return record, nil
@@ -69,19 +70,24 @@ func (n *Node) recordBeforeSkip(ctx context.Context, job string, planned time.Ti
 	if err := check.ContextAndName(ctx, job); err != nil {
 		return record, err
 	}
-	if err := n.AwaitClockLead(ctx); err != nil { // its error says why there is no cluster yet
+	if err := r.core.AwaitClockLead(ctx); err != nil { // its error says why there is no cluster yet
 		return record, err
 	}
-	record, err = n.LastClaim(ctx, job)
+	record, err = r.LastClaim(ctx, job)
 	if ctx.Err() == nil { // a process may be allowed to claim but not to read
 		return record, nil
 	}
 	return record, err
 }
 
+// RegistersOfJob lists a job with its marks, at a cost that does not depend on the other jobs.
+func (r *Registry) RegistersOfJob(ctx context.Context, job string) ([]locktype.JobInfo, error) {
+	return r.core.Reader().Jobs(protocol.PreferOneJob(ctx), job)
+}
+
 // LastClaim returns a job's record, or the zero value if no run has been claimed. The read is linearizable.
-func (n *Node) LastClaim(ctx context.Context, job string) (locktype.JobInfo, error) {
-	registers, err := n.RegistersOfJob(ctx, job)
+func (r *Registry) LastClaim(ctx context.Context, job string) (locktype.JobInfo, error) {
+	registers, err := r.RegistersOfJob(ctx, job)
 	if err != nil || len(registers) == 0 || registers[0].Name != job {
 		return locktype.JobInfo{}, err
 	}
@@ -89,16 +95,11 @@ func (n *Node) LastClaim(ctx context.Context, job string) (locktype.JobInfo, err
 }
 
 // KnowsEarlierCluster reports whether this process, or a job's record, shows that the cluster has replaced another.
-// Otherwise this may be a first deployment. knownCluster is an earlier result of ClaimsFrom.
-func (n *Node) KnowsEarlierCluster(knownCluster time.Time, record locktype.JobInfo) bool {
-	if in, ok := n.role.(*Instance); ok {
-		if foundings, _ := in.discovery.Foundings(); foundings > 1 {
-			return true
-		}
-	}
-	from, _ := n.ClaimsFrom()
+// Otherwise this may be a first deployment. knownCluster is an earlier result of Node.ClusterStart.
+func (r *Registry) KnowsEarlierCluster(knownCluster time.Time, record locktype.JobInfo) bool {
+	from, _ := r.core.ClusterStart()
 	hasChangedCluster := !knownCluster.IsZero() && !knownCluster.Equal(from)
-	return hasChangedCluster || record.Restored
+	return r.core.HasSeenSeveralClusters() || hasChangedCluster || record.Restored
 }
 
 // ClaimRun claims the run of a job that is planned for the given time. Its results are those of
@@ -106,21 +107,21 @@ func (n *Node) KnowsEarlierCluster(knownCluster time.Time, record locktype.JobIn
 //
 // A cluster of instances may have replaced another without knowing its claims. So no run is claimed before its time, and
 // none that was planned before the cluster's start. See docs/design/discovery-takeover.md, "What a new cluster takes over".
-func (n *Node) ClaimRun(ctx context.Context, job string, planned time.Time) (won bool, last locktype.JobInfo, err error) {
+func (r *Registry) ClaimRun(ctx context.Context, job string, planned time.Time) (won bool, last locktype.JobInfo, err error) {
 	if err := check.ContextAndName(ctx, job); err != nil {
 		return false, last, err
 	}
-	if _, applies := n.ClaimsFrom(); applies {
-		if err := n.awaitPlannedTime(ctx, job, planned.Round(0)); err != nil { // the wall clock decides
+	if _, applies := r.core.ClusterStart(); applies {
+		if err := r.awaitPlannedTime(ctx, job, planned.Round(0)); err != nil { // the wall clock decides
 			return false, last, err
 		}
 	}
-	won, last, err = n.evictor.claim(ctx, job, func() (bool, locktype.JobInfo, error) { return n.manager.ClaimTime(ctx, job, planned) })
-	if _, isInstance := n.role.(*Instance); won && isInstance { // a remote client's session would count against its quota
-		n.manager.PublishOwner()
+	won, last, err = r.evictor.claim(ctx, job, func() (bool, locktype.JobInfo, error) { return r.manager.ClaimTime(ctx, job, planned) })
+	if _, isInstance := r.core.Role().(*Instance); won && isInstance { // a remote client's session would count against its quota
+		r.manager.PublishOwner()
 	}
 	// The cluster may have been replaced during the call, so its start is read afterwards.
-	if from, _ := n.ClaimsFrom(); won && planned.Before(from) {
+	if from, _ := r.core.ClusterStart(); won && planned.Before(from) {
 		return false, last, skipError(job, planned)
 	}
 	return won, last, err
@@ -132,15 +133,15 @@ func skipError(job string, planned time.Time) error {
 
 // awaitPlannedTime waits until this process's clock, and at an instance most others too, have reached planned. A clock
 // that is ahead would otherwise claim a future run, and so block all before it.
-func (n *Node) awaitPlannedTime(ctx context.Context, job string, planned time.Time) error {
-	m := n.manager
-	if err := n.AwaitClockLead(ctx); err != nil {
+func (r *Registry) awaitPlannedTime(ctx context.Context, job string, planned time.Time) error {
+	m := r.manager
+	if err := r.core.AwaitClockLead(ctx); err != nil {
 		return err
 	}
 	for {
 		wait := planned.Sub(m.Clock.Now())
 		if wait <= 0 {
-			wait = min(wait+max(n.ClockLead(), 0), time.Second) // the lead may be corrected
+			wait = min(wait+max(r.core.ClockLead(), 0), time.Second) // the lead may be corrected
 		}
 		switch {
 		case wait <= 0:
@@ -153,36 +154,9 @@ func (n *Node) awaitPlannedTime(ctx context.Context, job string, planned time.Ti
 	}
 }
 
-// AwaitClockLead waits until ClockLead is known.
-func (n *Node) AwaitClockLead(ctx context.Context) error {
-	if in, ok := n.role.(*Instance); ok {
-		return in.await(ctx, in.discovery.ClocksCompared())
-	}
-	return nil
-}
-
-// ClockLead returns by how much this process's wall clock is known to be ahead of most others. Only instances compare clocks.
-func (n *Node) ClockLead() time.Duration {
-	if in, ok := n.role.(*Instance); ok {
-		return in.discovery.ClockLead()
-	}
-	return 0
-}
-
-// ClaimsFrom returns the first planned time that may be claimed, and whether the node belongs to a cluster of instances.
-func (n *Node) ClaimsFrom() (from time.Time, applies bool) {
-	switch role := n.role.(type) {
-	case *Instance:
-		return role.ClaimsFrom(), true
-	case *Client:
-		from = role.ClaimsFrom()
-	}
-	return from, !from.IsZero()
-}
-
 // JobClock returns the wall clock time in Unix milliseconds, unless most other clocks are known to be behind it.
-func (n *Node) JobClock() int64 {
-	return n.manager.Clock.Now().Add(-max(n.ClockLead(), 0)).UnixMilli()
+func (r *Registry) JobClock() int64 {
+	return r.manager.Clock.Now().Add(-max(r.core.ClockLead(), 0)).UnixMilli()
 }
 
 // An unknownJobError matches ErrNotHeld, whose own text speaks of a lock.
@@ -195,20 +169,20 @@ func (job unknownJobError) Error() string {
 func (unknownJobError) Unwrap() error { return errs.ErrNotHeld }
 
 // ForgetJob deletes the register of a job, and then the marks of election.Cron.
-func (n *Node) ForgetJob(ctx context.Context, job string) error {
-	result := n.forgetRegister(ctx, job)
+func (r *Registry) ForgetJob(ctx context.Context, job string) error {
+	result := r.forgetRegister(ctx, job)
 	if errors.Is(result, errs.ErrNotHeld) {
 		result = unknownJobError(job)
 	}
 	if result != nil && !errors.Is(result, errs.ErrNotHeld) || len(job) > cron.MaxName {
 		return result
 	}
-	registers, err := n.reader.Jobs(ctx, job+cron.MarkPrefix)
+	registers, err := r.core.Reader().Jobs(ctx, job+cron.MarkPrefix)
 	if err != nil && !errors.Is(err, errs.ErrDenied) { // a client may be allowed to manage only the job's own name
 		return err
 	}
 	for _, name := range cron.MarksOf(job, registers) {
-		if err := n.forgetRegister(ctx, name); err != nil && !errors.Is(err, errs.ErrNotHeld) {
+		if err := r.forgetRegister(ctx, name); err != nil && !errors.Is(err, errs.ErrNotHeld) {
 			return err
 		}
 		result = nil
@@ -216,6 +190,6 @@ func (n *Node) ForgetJob(ctx context.Context, job string) error {
 	return result
 }
 
-func (n *Node) forgetRegister(ctx context.Context, name string) error {
-	return n.manager.GroupOf(name).Call(ctx, name, wire.Command{Op: wire.ForgetJob, Name: name, Extras: &wire.Extras{}})
+func (r *Registry) forgetRegister(ctx context.Context, name string) error {
+	return r.manager.GroupOf(name).Call(ctx, name, wire.Command{Op: wire.ForgetJob, Name: name, Extras: &wire.Extras{}})
 }

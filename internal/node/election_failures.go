@@ -21,12 +21,12 @@ type electionFailure struct {
 	text string // of the error, from ShortErrorText
 }
 
-// ReportElectionFailure counts an election in the warning about failing elections, until remove is called. what says
+// AddFailure counts an election in the warning about failing elections, until remove is called. what says
 // which part has failed, such as "its function has failed".
-func (n *Node) ReportElectionFailure(name, what string, err error) (remove func()) {
+func (r *Reports) AddFailure(name, what string, err error) (remove func()) {
 	// The Error method is the application's code. It runs here, so that it can never block Status and the probes.
 	failure := electionFailure{name: name, what: what, text: ShortErrorText(err)}
-	f := n.failures
+	f := &r.failures
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	element := f.current.PushBack(failure)

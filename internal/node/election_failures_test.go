@@ -11,18 +11,18 @@ import (
 )
 
 func TestFailingElectionsShareOneWarning(t *testing.T) {
-	n := &Node{failures: new(electionFailures)}
-	require.Empty(t, n.failures.list())
+	n := new(Reports)
+	require.Empty(t, n.Warnings())
 
-	removeA := n.ReportElectionFailure("a", "its function has failed", errors.New("first"))
-	removeB := n.ReportElectionFailure("b\n", "its health check fails", errors.New("second,\nin two lines"))
-	require.Equal(t, []string{`2 elections are failing in this process. The last was "b\n": its health check fails: second, in two lines`}, n.failures.list())
+	removeA := n.AddFailure("a", "its function has failed", errors.New("first"))
+	removeB := n.AddFailure("b\n", "its health check fails", errors.New("second,\nin two lines"))
+	require.Equal(t, []string{`2 elections are failing in this process. The last was "b\n": its health check fails: second, in two lines`}, n.Warnings())
 
 	removeB()
 	removeB()
-	require.Equal(t, []string{`election "a" is failing in this process: its function has failed: first`}, n.failures.list())
+	require.Equal(t, []string{`election "a" is failing in this process: its function has failed: first`}, n.Warnings())
 	removeA()
-	require.Empty(t, n.failures.list())
+	require.Empty(t, n.Warnings())
 }
 
 func TestErrorTextIsOneShortLine(t *testing.T) {

@@ -10,15 +10,15 @@ import (
 )
 
 // JobLogger returns the logger for the lost runs of a job.
-func (n *Node) JobLogger(job string) *slog.Logger {
+func (r *Registry) JobLogger(job string) *slog.Logger {
 	if check.Name(job) != nil { // the name may be huge
 		job = check.Quote(job)
 	}
-	return n.Logger().With("job", job)
+	return r.core.Logger().With("job", job)
 }
 
 // ReportSkipped counts runs that no process will make up, and writes them to the job's log.
-func (n *Node) ReportSkipped(log *slog.Logger, job string, runs cron.Runs, cause error) {
+func (r *Registry) ReportSkipped(log *slog.Logger, job string, runs cron.Runs, cause error) {
 	if runs.Count == 0 {
 		return
 	}
@@ -27,16 +27,16 @@ func (n *Node) ReportSkipped(log *slog.Logger, job string, runs cron.Runs, cause
 	} else {
 		log.Warn("runs skipped", "runs", runs.Count, "first", cron.Time(runs.First), "last", cron.Time(runs.Last), "err", cause)
 	}
-	now := cron.Time(n.JobClock())
-	n.jobs.Update(job, func(s *locktype.JobStats) {
+	now := cron.Time(r.JobClock())
+	r.Stats.Update(job, func(s *locktype.JobStats) {
 		s.Skips += runs.Count
 		s.LastSkip = now
 	})
 }
 
 // showSkip shows a run that another process has counted as skipped, since that process may stop before it is scraped.
-func (n *Node) showSkip(job string, at time.Time) {
-	n.jobs.Update(job, func(s *locktype.JobStats) {
+func (r *Registry) showSkip(job string, at time.Time) {
+	r.Stats.Update(job, func(s *locktype.JobStats) {
 		if at.After(s.LastSkip) {
 			s.LastSkip = at
 		}
@@ -44,13 +44,13 @@ func (n *Node) showSkip(job string, at time.Time) {
 }
 
 // ReportUnknown reports runs that may have happened, or that nobody may have expected. They raise no alert.
-func (n *Node) ReportUnknown(log *slog.Logger, job string, runs cron.Runs, cause error) {
+func (r *Registry) ReportUnknown(log *slog.Logger, job string, runs cron.Runs, cause error) {
 	if runs.Count == 0 {
 		return
 	}
 	latest := cron.Time(runs.Last)
 	log.Info("no record of earlier runs", "runs", runs.Count, "first", cron.Time(runs.First), "last", latest, "why", cause)
-	n.jobs.Update(job, func(s *locktype.JobStats) {
+	r.Stats.Update(job, func(s *locktype.JobStats) {
 		if latest.After(s.LastUnknown) {
 			s.LastUnknown = latest
 		}

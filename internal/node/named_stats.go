@@ -3,9 +3,6 @@ package node
 import (
 	"iter"
 	"sync"
-	"time"
-
-	"github.com/quorumlock/quorumlock/locktype"
 )
 
 // NamedStats holds the statistics of a node's jobs, elections or spreads. Each becomes a series of metrics, so it lasts
@@ -20,18 +17,6 @@ type statsEntry[T any] struct {
 	refs  int // of Retain and Keep
 	users int // of Retain
 }
-
-// JobStats returns the source of Stats.Jobs.
-func (n *Node) JobStats() *NamedStats[locktype.JobStats] { return n.jobs }
-
-// NextRuns returns the next planned time of each job for which this process calls election.Cron. The cluster stores no schedules.
-func (n *Node) NextRuns() *NamedStats[time.Time] { return n.nextRuns }
-
-// ElectionStats returns the source of Stats.Elections.
-func (n *Node) ElectionStats() *NamedStats[locktype.ElectionStats] { return n.elections }
-
-// SpreadStats returns the source of Stats.Spreads.
-func (n *Node) SpreadStats() *NamedStats[locktype.SpreadStats] { return n.spreads }
 
 // Retain keeps the statistics of a name until release is called.
 func (s *NamedStats[T]) Retain(name string) (release func()) { return s.retain(name, 1) }
@@ -109,7 +94,8 @@ func (s *NamedStats[T]) entryLocked(name string) *statsEntry[T] {
 	return s.entries[name]
 }
 
-func (s *NamedStats[T]) snapshot() map[string]T {
+// Snapshot returns a copy of all statistics, or nil if there are none.
+func (s *NamedStats[T]) Snapshot() map[string]T {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.entries) == 0 {

@@ -20,15 +20,15 @@ var errNothingToEvict = errors.New("the table has no optional mark")
 // A markEvictor deletes optional marks of election.Cron from a full table, so that they never take the room of a register
 // that a job needs. See docs/design/elections-and-jobs.md, "A full table".
 type markEvictor struct {
-	node *Node
+	registry *Registry
 
 	turn     chan struct{} // a mutex for the fields below, for which a caller can stop waiting
 	names    []string      // the optional marks of the last listing that are not yet deleted
 	nextList time.Duration // by the lease clock; set once a listing has found nothing to delete
 }
 
-func newMarkEvictor(n *Node) *markEvictor {
-	return &markEvictor{node: n, turn: make(chan struct{}, 1)}
+func newMarkEvictor(r *Registry) *markEvictor {
+	return &markEvictor{registry: r, turn: make(chan struct{}, 1)}
 }
 
 // claim calls claimOnce for the named register, and calls it again while a deletion can make room for that register.
@@ -61,7 +61,7 @@ func (e *markEvictor) evictFor(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	err = e.node.forgetRegister(ctx, mark)
+	err = e.registry.forgetRegister(ctx, mark)
 	if errors.Is(err, errs.ErrNotHeld) {
 		e.names = nil // the other process may have deleted thousands of them
 		return nil
@@ -71,7 +71,7 @@ func (e *markEvictor) evictFor(ctx context.Context, name string) error {
 
 // take removes an optional mark in the Raft group of name from e.names, and returns it.
 func (e *markEvictor) take(ctx context.Context, name string) (string, error) {
-	m := e.node.manager
+	m := e.registry.manager
 	isInGroup := func(mark string) bool { return m.GroupOf(mark) == m.GroupOf(name) }
 	if !slices.ContainsFunc(e.names, isInGroup) {
 		if m.LeaseClock() < e.nextList {
@@ -92,7 +92,7 @@ func (e *markEvictor) take(ctx context.Context, name string) (string, error) {
 }
 
 func (e *markEvictor) list(ctx context.Context) error {
-	registers, err := e.node.reader.Jobs(ctx, "" /* prefix */)
+	registers, err := e.registry.core.Reader().Jobs(ctx, "" /* prefix */)
 	e.names = nil
 	for _, register := range registers {
 		if cron.IsOptionalMark(register.Name) {

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -20,23 +19,9 @@ func (n *Node) ProbeRollout(isReady bool) string {
 	return ""
 }
 
-// HoldRollout makes CheckRollout fail with a reason, until resume is called.
-func (n *Node) HoldRollout(reason string) (resume func()) { return n.rolloutHolds.add(reason) }
-
-// CheckRollout says why a rolling update must not go on, although the node may be able to lock. It returns nil otherwise.
-// isReady says whether the probe has found the node ready. Only then does it wait for the peers, until ctx ends.
-func (n *Node) CheckRollout(ctx context.Context, isReady bool) error {
-	if err := n.checkCredentials(ctx, isReady); err != nil || !isReady {
-		return err
-	}
-	if reasons := n.rolloutHolds.list(); len(reasons) > 0 {
-		return errors.New(reasons[0])
-	}
-	return nil
-}
-
-// checkCredentials names a running peer that the rolling update would cut off, or returns nil.
-func (n *Node) checkCredentials(ctx context.Context, isReady bool) error {
+// CheckCredentials names a running peer that the rolling update would cut off, or returns nil. isReady says whether the
+// probe has found the node ready. Only then does it wait for the peers, until ctx ends.
+func (n *Node) CheckCredentials(ctx context.Context, isReady bool) error {
 	switch {
 	case n.credentials == nil:
 		return nil

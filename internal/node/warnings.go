@@ -9,11 +9,11 @@ import (
 // maxAddedWarnings bounds what Status shows of a process that runs thousands of elections.
 const maxAddedWarnings = 8
 
-// addedWarnings holds the warnings that packages above the node add to its Status.
+// addedWarnings holds the warnings that elections and spreads add to the Status of their node.
 type addedWarnings struct{ texts sync.Map } // *string to nil
 
 // AddWarning adds text to Status().Warnings until remove is called.
-func (n *Node) AddWarning(text string) (remove func()) { return n.warnings.add(text) }
+func (r *Reports) AddWarning(text string) (remove func()) { return r.warnings.add(text) }
 
 func (w *addedWarnings) add(text string) (remove func()) {
 	w.texts.Store(&text, nil)

@@ -149,7 +149,7 @@ func TestDeadlyKeyIsALabel(t *testing.T) {
 			s, registry := newServer(t), client.NewPedanticRegistry()
 			client.WrapRegistererWith(constant, registry).MustRegister(metrics.New(n))
 			for _, deadly := range []string{"", key, "", "other"} {
-				door.Core(n).SpreadStats().Update("tenant/", func(stats *quorumlock.SpreadStats) { stats.DeadlyKey = deadly })
+				door.Elections(n).Spreads.Update("tenant/", func(stats *quorumlock.SpreadStats) { stats.DeadlyKey = deadly })
 				s.scrape(t, job, map[string]client.Gatherer{instance(1): registry}, func() {})
 			}
 			const selector = `quorumlock_spread_deadly_key{name="tenant/"}`

@@ -15,28 +15,27 @@ import (
 // Abandon reports a run that this process has claimed but cannot begin.
 func (c *Claims) Abandon(planned time.Time, err error) {
 	if c.node != nil {
-		abandon(c.node, c.job, planned, err)
+		abandon(c.jobs, c.job, planned, err)
 	}
 }
 
 // Abandon is like Claims.Abandon, for a caller that does not know the planned time.
 func (s *Singleton) Abandon(err error) {
-	n := door.Core(s.node)
-	abandon(n, s.job, time.Time{}, err)
+	abandon(door.Jobs(s.node), s.job, time.Time{}, err)
 }
 
-func abandon(n *node.Node, job string, planned time.Time, err error) {
+func abandon(registry *node.Registry, job string, planned time.Time, err error) {
 	if isShutdown(err) {
-		n.JobLogger(job).Warn("a claimed run is abandoned, because its scheduler or node is stopping", "err", err)
+		registry.JobLogger(job).Warn("a claimed run is abandoned, because its scheduler or node is stopping", "err", err)
 		return
 	}
-	log := n.JobLogger(job)
+	log := registry.JobLogger(job)
 	if errors.Is(err, quorumlock.ErrHeld) {
 		// The user has asked to skip a run that would overlap. That is no fault, so it is counted without a warning.
 		log.Info("runs skipped", "runs", 1, "err", err)
 		log = slog.New(slog.DiscardHandler)
 	}
-	n.ReportSkipped(log, job, cron.RunsAt(planned), err)
+	registry.ReportSkipped(log, job, cron.RunsAt(planned), err)
 }
 
 func isShutdown(err error) bool {

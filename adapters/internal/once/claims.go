@@ -26,7 +26,8 @@ type Claims struct {
 	Lateness time.Duration
 
 	store   Register
-	node    *node.Node // nil if store is a fake
+	node    *node.Node     // nil if store is a fake
+	jobs    *node.Registry // of that node
 	job     string
 	timeout time.Duration
 	sem     chan struct{} // FIFO semaphore: holds a value while no claim is in flight
@@ -42,7 +43,8 @@ func NewClaims(r Register, job string, timeout time.Duration) *Claims {
 	c := &Claims{Lateness: timeout, store: r, job: job, timeout: timeout, sem: make(chan struct{}, 1)}
 	if n, ok := r.(*quorumlock.Node); ok {
 		c.node = door.Core(n)
-		c.store = c.node // the public ClaimTime hides node.ErrSkipped
+		c.jobs = door.Jobs(n)
+		c.store = c.jobs // the public ClaimTime hides node.ErrSkipped
 	}
 	c.sem <- struct{}{}
 	return c

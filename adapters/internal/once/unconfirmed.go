@@ -68,7 +68,7 @@ func (c *Claims) Expect(ctx context.Context, planned time.Time) {
 }
 
 func (c *Claims) newUnconfirmedRun(planned time.Time) unconfirmedRun {
-	cluster, _ := c.node.ClaimsFrom()
+	cluster, _ := c.node.ClusterStart()
 	m := c.node.SessionManager()
 	return unconfirmedRun{
 		planned:  planned,
@@ -139,14 +139,14 @@ func (c *Claims) awaitQuorum(ctx context.Context) error {
 func (c *Claims) readRecord(ctx context.Context) (quorumlock.JobInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout/2)
 	defer cancel()
-	return c.node.LastClaim(ctx, c.job)
+	return c.jobs.LastClaim(ctx, c.job)
 }
 
 // settleLocked reports and drops the unconfirmed runs that the record answers, and those up to the tick overdue.
 func (c *Claims) settleLocked(record quorumlock.JobInfo, overdue int64) {
 	var lost, unknown []time.Time
 	var cause error
-	clusterStart, _ := c.node.ClaimsFrom()
+	clusterStart, _ := c.node.ClusterStart()
 	self := c.node.SessionManager().ID().Replica
 	c.unconfirmed = slices.DeleteFunc(c.unconfirmed, func(run unconfirmedRun) bool {
 		tick := run.planned.UnixMilli()
@@ -164,7 +164,7 @@ func (c *Claims) settleLocked(record quorumlock.JobInfo, overdue int64) {
 				notRun = append(notRun, run.planned)
 			}
 		}
-		mayBeFirstCluster := !c.node.KnowsEarlierCluster(run.cluster, record)
+		mayBeFirstCluster := !c.jobs.KnowsEarlierCluster(run.cluster, record)
 		mayBeFirstStart := !run.wasReady && record.Tick == 0 // a cluster of fixed replicas does not record its start
 		for _, t := range notRun {
 			mayPrecedeCluster := t.Before(clusterStart) || mayBeFirstStart
@@ -178,9 +178,9 @@ func (c *Claims) settleLocked(record quorumlock.JobInfo, overdue int64) {
 		}
 		return true
 	})
-	log := c.node.JobLogger(c.job)
-	c.node.ReportSkipped(log, c.job, cron.RunsAt(lost...), cause)
-	c.node.ReportUnknown(log, c.job, cron.RunsAt(unknown...), errInconclusive)
+	log := c.jobs.JobLogger(c.job)
+	c.jobs.ReportSkipped(log, c.job, cron.RunsAt(lost...), cause)
+	c.jobs.ReportUnknown(log, c.job, cron.RunsAt(unknown...), errInconclusive)
 }
 
 // noteFailureLocked handles the claim that has failed with run.err.
@@ -189,11 +189,11 @@ func (c *Claims) noteFailureLocked(run unconfirmedRun) {
 	switch {
 	case isShutdown(run.err):
 	case hasWrongClock && tickErr.Last.Tick != 0: // a claim in the future blocks the job in every process
-		c.node.ReportSkipped(c.node.JobLogger(c.job), c.job, cron.RunsAt(run.planned), run.err)
+		c.jobs.ReportSkipped(c.jobs.JobLogger(c.job), c.job, cron.RunsAt(run.planned), run.err)
 	case hasWrongClock, errors.Is(run.err, quorumlock.ErrInvalid): // the record cannot tell about such a time or name
-		c.node.JobLogger(c.job).Warn("cannot claim a run", "planned", run.planned.UTC(), "err", run.err)
+		c.jobs.JobLogger(c.job).Warn("cannot claim a run", "planned", run.planned.UTC(), "err", run.err)
 	default:
-		c.node.JobLogger(c.job).Warn("cannot claim a run: it is lost unless another process claims it", "planned", run.planned.UTC(), "err", run.err)
+		c.jobs.JobLogger(c.job).Warn("cannot claim a run: it is lost unless another process claims it", "planned", run.planned.UTC(), "err", run.err)
 		c.addLocked(run)
 	}
 }

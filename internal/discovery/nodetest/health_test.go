@@ -17,7 +17,7 @@ import (
 )
 
 func diagnose(in *testcluster.Node) health.Report {
-	_, r := door.Core(in.Node).Diagnose()
+	_, r := door.Diagnose(in.Node)
 	return r
 }
 

@@ -165,7 +165,7 @@ func TestAWrongSecretStopsTheRollout(t *testing.T) {
 					})
 					require.Contains(t, old[leader].Warnings(), c.oldSays)
 					for _, n := range d.Except(wrong) {
-						if _, report := door.Core(n.Node).Diagnose(); name == "Peers" {
+						if _, report := door.Diagnose(n.Node); name == "Peers" {
 							require.Contains(t, report.NextStep(), "Do not restart or update a reachable voter now. Give all processes the same")
 						}
 					}

@@ -21,7 +21,6 @@ var mayImport = map[string][]string{
 	"internal/pkg/cron":      {"locktype", "internal/state/wire", "internal/pkg/check", "internal/pkg/limits"},
 	"internal/pkg/errs":      {"sessions", "internal/engine/raft"},
 	"internal/pkg/histogram": {"locktype"},
-	"internal/pkg/hostport":  {"internal/typed"},
 	"internal/pkg/limits":    {"internal/state/wire"},
 	"internal/pkg/pipeline":  {"internal/pkg/limits"},
 	"internal/pkg/proc":      {"internal/pkg/limits", "internal/pkg/logqueue"},
@@ -76,16 +75,17 @@ var mayImport = map[string][]string{
 	"internal/forward":            role("internal/lockservice", "internal/discovery/timing", "internal/engine/peer", "internal/link", "internal/session", "internal/discovery/exchange"),
 	"internal/discovery":          role("internal/discovery/...", "internal/forward", "internal/cluster/backup", "internal/cluster/health", "internal/cluster/members", "internal/engine/...", "internal/link"),
 	"internal/node":               role("internal/discovery", "internal/discovery/report", "internal/discovery/timing", "internal/forward", "internal/lockservice", "internal/server/tenant", "internal/fast", "internal/client", "internal/server", "internal/session", "internal/session/quota", "internal/protocol", "internal/cluster/...", "internal/engine/...", "internal/holdctx", "internal/link", "internal/discovery/status"),
-	".":                           role("internal/node", "internal/cluster/backup", "internal/cluster/health", "internal/cluster/members", "internal/holdctx", "internal/session", "internal/session/quota", "internal/protocol", "internal/engine/...", "internal/boottime", "internal/link"),
+	".":                           role("internal/assembly", "internal/node", "internal/cluster/backup", "internal/cluster/health", "internal/cluster/members", "internal/holdctx", "internal/session", "internal/session/quota", "internal/protocol", "internal/engine/...", "internal/boottime", "internal/link"),
 
-	"internal/door": {".", "internal/link", "internal/node", "internal/pkg/check", "internal/session", "internal/session/quota"},
+	"internal/assembly": {"locktype", "internal/cluster/health", "internal/node"},
+	"internal/door":     {".", "internal/assembly", "internal/cluster/health", "internal/link", "internal/node", "internal/pkg/check", "internal/session", "internal/session/quota"},
 
 	// Packages built on the public API.
-	"app":                    {"internal/door", ".", "fencing", "internal/engine/datadir", "internal/node", "internal/origin", "internal/pkg/hostport", "internal/pkg/logqueue", "internal/pkg/secrets", "internal/typed"},
+	"app":                    {"internal/door", ".", "fencing", "internal/node", "internal/origin", "internal/pkg/hostport", "internal/pkg/logqueue", "internal/pkg/secrets", "internal/typed", "internal/engine/datadir"},
 	"election":               {"internal/door", "internal/pkg/backoff", "internal/pkg/check", "internal/pkg/cron", "internal/pkg/spread", "internal/pkg/proc", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
 	"dashboard":              {"internal/door", ".", "dashboard/api", "queue", "sessions", "fencing", "internal/typed", "internal/node", "internal/origin", "internal/protocol", "internal/engine/raft", "internal/cluster/health", "internal/pkg/cron", "internal/pkg/spread"},
 	"dashboard/...":          {}, // programs that read the JSON link no Raft
-	"cmd/...":                {"internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed", "internal/cluster/backup", "internal/cluster/health", "internal/engine/datadir", "locktype"},
+	"cmd/...":                {"internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed", "internal/cluster/health", "internal/cluster/backup", "internal/engine/datadir", "locktype"},
 	"adapters/...":           {".", "fencing", "adapters/internal/...", "locktest"},
 	"adapters/internal/once": {"internal/door", ".", "internal/node", "internal/pkg/check", "internal/pkg/cron"},
 	"adapters/redistier":     {".", "fencing", "internal/boottime", "internal/holdctx"},
@@ -114,7 +114,7 @@ var mayImport = map[string][]string{
 	"internal/testing/testenv":     {"internal/engine/raft", "internal/testing/ports", "internal/testing/subprocess"},
 	"internal/testing/simlog":      {"internal/engine/raft", "internal/state/lockfsm", "internal/state/wire", "internal/testing/testenv"},
 	"internal/testing/probe":       {".", "sessions", "internal/..."},
-	"internal/testing/simtest":     {".", "locktype", "sessions", "fencing", "internal/..."},
+	"internal/testing/simtest":     {".", "sessions", "fencing", "internal/...", "locktype"},
 	"internal/testing/testcluster": {".", "locktest", "internal/..."},
 
 	// The module of the outer tests.
@@ -123,6 +123,8 @@ var mayImport = map[string][]string{
 	"tests/torture": {".", "remote", "fencing", "fencing/...", "internal/testing/crew", "internal/testing/harm", "internal/testing/ports"},
 
 	"tests/manifesttest/migrating": {".", "app", "election", "fencing"},
+
+	// Empty packages at paths that the tests of released modules import.
 }
 
 // role returns what every role of a node may import, and more.

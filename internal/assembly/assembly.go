@@ -1,0 +1,49 @@
+// Package assembly puts a whole node together: the core, which knows only locks, and what scheduled jobs, elections and
+// spreads keep for each process. It is not part of the public API.
+package assembly
+
+import (
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/locktype"
+)
+
+// A Node is the underlying type of quorumlock.Node. So an exported field would become public API.
+type Node struct {
+	core      *node.Node
+	jobs      *node.Registry
+	elections *node.Reports
+}
+
+// New completes the result of a function that opens a core.
+func New(core *node.Node, err error) (*Node, error) {
+	if err != nil {
+		return nil, err
+	}
+	return &Node{core: core, jobs: node.NewRegistry(core), elections: new(node.Reports)}, nil
+}
+
+// Core returns the part that knows locks and the cluster.
+func (n *Node) Core() *node.Node { return n.core }
+
+// Jobs returns the part that claims and counts the runs of scheduled jobs.
+func (n *Node) Jobs() *node.Registry { return n.jobs }
+
+// Elections returns the statistics and warnings of elections and spreads.
+func (n *Node) Elections() *node.Reports { return n.elections }
+
+// Diagnose returns the status of all parts, and the cause of the health.
+func (n *Node) Diagnose() (locktype.Status, health.Report) {
+	s, report := n.core.Diagnose()
+	s.Warnings = append(s.Warnings, n.elections.Warnings()...)
+	return s, report
+}
+
+// Stats returns the counters of all parts.
+func (n *Node) Stats() locktype.Stats {
+	s := n.core.Stats()
+	s.Jobs = n.jobs.Stats.Snapshot()
+	s.Elections = n.elections.Elections.Snapshot()
+	s.Spreads = n.elections.Spreads.Snapshot()
+	return s
+}
