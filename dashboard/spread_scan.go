@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/pkg/spread"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/spread"
 )
 
 // A page can tell a key from a singleton only if it knows the members of the spreads. The cluster cannot list locks by their

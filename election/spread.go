@@ -13,7 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/logqueue"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
-	"github.com/quorumlock/quorumlock/internal/pkg/spread"
+	"github.com/quorumlock/quorumlock/internal/spread"
 )
 
 // Spread runs each key, such as a tenant or a shard, in exactly one of the processes that call Spread with this prefix. It

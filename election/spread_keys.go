@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/pkg/spread"
+	"github.com/quorumlock/quorumlock/internal/spread"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/pkg/spread"
+	"github.com/quorumlock/quorumlock/internal/spread"
 )
 
 // An outage lets a member's keys resume soon after most of them have failed, as they do while a database is down. Shorter

@@ -8,7 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
-	"github.com/quorumlock/quorumlock/internal/pkg/spread"
+	"github.com/quorumlock/quorumlock/internal/spread"
 )
 
 var errKeysFailHere = errors.New(`see "function failed" in its log, and repair or replace it. It tries one key every few minutes, and gets a share again once that works`)

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/quorumlock/quorumlock/internal/door"
-	internalnode "github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/elections"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 )
 
@@ -20,7 +20,7 @@ func (w *standingWarning) set(call *spreadCall, problem string, err error) {
 		w.clear()
 		return
 	}
-	text := fmt.Sprintf("spread %s: %s: %s", check.Quote(call.prefix), problem, internalnode.ShortErrorText(err))
+	text := fmt.Sprintf("spread %s: %s: %s", check.Quote(call.prefix), problem, elections.ShortErrorText(err))
 	if text == w.text {
 		return
 	}

@@ -4,6 +4,8 @@ package assembly
 
 import (
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/elections"
+	"github.com/quorumlock/quorumlock/internal/jobs"
 	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/locktype"
 )
@@ -11,8 +13,8 @@ import (
 // A Node is the underlying type of quorumlock.Node. So an exported field would become public API.
 type Node struct {
 	core      *node.Node
-	jobs      *node.Registry
-	elections *node.Reports
+	jobs      *jobs.Registry
+	elections *elections.Reports
 }
 
 // New completes the result of a function that opens a core.
@@ -20,17 +22,17 @@ func New(core *node.Node, err error) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Node{core: core, jobs: node.NewRegistry(core), elections: new(node.Reports)}, nil
+	return &Node{core: core, jobs: jobs.NewRegistry(core), elections: new(elections.Reports)}, nil
 }
 
 // Core returns the part that knows locks and the cluster.
 func (n *Node) Core() *node.Node { return n.core }
 
 // Jobs returns the part that claims and counts the runs of scheduled jobs.
-func (n *Node) Jobs() *node.Registry { return n.jobs }
+func (n *Node) Jobs() *jobs.Registry { return n.jobs }
 
 // Elections returns the statistics and warnings of elections and spreads.
-func (n *Node) Elections() *node.Reports { return n.elections }
+func (n *Node) Elections() *elections.Reports { return n.elections }
 
 // Diagnose returns the status of all parts, and the cause of the health.
 func (n *Node) Diagnose() (locktype.Status, health.Report) {

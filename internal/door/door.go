@@ -8,6 +8,8 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/assembly"
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/elections"
+	"github.com/quorumlock/quorumlock/internal/jobs"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
@@ -24,10 +26,10 @@ func whole(n *quorumlock.Node) *assembly.Node { return (*assembly.Node)(n) }
 func Core(n *quorumlock.Node) *node.Node { return whole(n).Core() }
 
 // Jobs returns the part of a node that claims and counts the runs of scheduled jobs.
-func Jobs(n *quorumlock.Node) *node.Registry { return whole(n).Jobs() }
+func Jobs(n *quorumlock.Node) *jobs.Registry { return whole(n).Jobs() }
 
 // Elections returns the statistics and warnings of a node's elections and spreads.
-func Elections(n *quorumlock.Node) *node.Reports { return whole(n).Elections() }
+func Elections(n *quorumlock.Node) *elections.Reports { return whole(n).Elections() }
 
 // Diagnose is like the node's Status, and also returns the cause of the health.
 func Diagnose(n *quorumlock.Node) (quorumlock.Status, health.Report) { return whole(n).Diagnose() }

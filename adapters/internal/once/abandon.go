@@ -8,8 +8,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/door"
-	"github.com/quorumlock/quorumlock/internal/node"
-	"github.com/quorumlock/quorumlock/internal/pkg/cron"
+	"github.com/quorumlock/quorumlock/internal/jobs"
+	"github.com/quorumlock/quorumlock/internal/jobs/cron"
 )
 
 // Abandon reports a run that this process has claimed but cannot begin.
@@ -24,7 +24,7 @@ func (s *Singleton) Abandon(err error) {
 	abandon(door.Jobs(s.node), s.job, time.Time{}, err)
 }
 
-func abandon(registry *node.Registry, job string, planned time.Time, err error) {
+func abandon(registry *jobs.Registry, job string, planned time.Time, err error) {
 	if isShutdown(err) {
 		registry.JobLogger(job).Warn("a claimed run is abandoned, because its scheduler or node is stopping", "err", err)
 		return

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/door"
+	"github.com/quorumlock/quorumlock/internal/jobs"
 	"github.com/quorumlock/quorumlock/internal/node"
 )
 
@@ -27,7 +28,7 @@ type Claims struct {
 
 	store   Register
 	node    *node.Node     // nil if store is a fake
-	jobs    *node.Registry // of that node
+	jobs    *jobs.Registry // of that node
 	job     string
 	timeout time.Duration
 	sem     chan struct{} // FIFO semaphore: holds a value while no claim is in flight
@@ -44,7 +45,7 @@ func NewClaims(r Register, job string, timeout time.Duration) *Claims {
 	if n, ok := r.(*quorumlock.Node); ok {
 		c.node = door.Core(n)
 		c.jobs = door.Jobs(n)
-		c.store = c.jobs // the public ClaimTime hides node.ErrSkipped
+		c.store = c.jobs // the public ClaimTime hides jobs.ErrSkipped
 	}
 	c.sem <- struct{}{}
 	return c
@@ -53,7 +54,7 @@ func NewClaims(r Register, job string, timeout time.Duration) *Claims {
 // Claim reports whether the caller won the run planned for the given time. Run the job only if it returns true and no
 // error: after an error the run may belong to another replica, or be claimed with no replica running it. The error
 // matches quorumlock.ErrTickAhead (quorumlock calls a planned time a tick) if this time, or the last claimed time, is
-// far in the future. The replica that chose that time had a wrong clock. It matches node.ErrSkipped if a new cluster
+// far in the future. The replica that chose that time had a wrong clock. It matches jobs.ErrSkipped if a new cluster
 // gave the run to nobody.
 func (c *Claims) Claim(ctx context.Context, planned time.Time) (bool, error) {
 	return c.ClaimAfter(ctx, planned, nil, nil)
@@ -103,7 +104,7 @@ func (c *Claims) ClaimAfter(ctx context.Context, planned time.Time, passed Sched
 
 	won, err := c.send(ctx, planned)
 	var overdue int64
-	if err == nil || errors.Is(err, node.ErrSkipped) {
+	if err == nil || errors.Is(err, jobs.ErrSkipped) {
 		overdue = earlier.planned.UnixMilli() // nobody can claim an earlier time any more
 	} else {
 		own.err = err

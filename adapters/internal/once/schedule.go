@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/pkg/cron"
+	"github.com/quorumlock/quorumlock/internal/jobs/cron"
 )
 
 // A Schedule yields the planned times of a job. Next returns the first one after t, or the zero time if there is none.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/pkg/cron"
+	"github.com/quorumlock/quorumlock/internal/jobs/cron"
 )
 
 // A Singleton keeps the runs of one job from overlapping in the cluster, by holding a lock during each run. Begin a run

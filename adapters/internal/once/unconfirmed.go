@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/pkg/cron"
+	"github.com/quorumlock/quorumlock/internal/jobs/cron"
 )
 
 // This file finds out whether a run that this process did not get was lost. A failed claim proves nothing, since another

@@ -17,10 +17,9 @@ var mayImport = map[string][]string{
 	// Small packages that several layers use.
 	"internal/pkg/...":       {},
 	"internal/pkg/check":     {"locktype", "internal/state/wire", "internal/pkg/limits", "internal/pkg/shard"},
-	"internal/pkg/spread":    {"locktype", "queue", "sessions", "fencing", "internal/state/wire", "internal/pkg/check", "internal/pkg/errs", "internal/pkg/shard"},
-	"internal/pkg/cron":      {"locktype", "internal/state/wire", "internal/pkg/check", "internal/pkg/limits"},
 	"internal/pkg/errs":      {"sessions", "internal/engine/raft"},
 	"internal/pkg/histogram": {"locktype"},
+	"internal/pkg/hostport":  {"internal/typed"},
 	"internal/pkg/limits":    {"internal/state/wire"},
 	"internal/pkg/pipeline":  {"internal/pkg/limits"},
 	"internal/pkg/proc":      {"internal/pkg/limits", "internal/pkg/logqueue"},
@@ -75,19 +74,26 @@ var mayImport = map[string][]string{
 	"internal/forward":            role("internal/lockservice", "internal/discovery/timing", "internal/engine/peer", "internal/link", "internal/session", "internal/discovery/exchange"),
 	"internal/discovery":          role("internal/discovery/...", "internal/forward", "internal/cluster/backup", "internal/cluster/health", "internal/cluster/members", "internal/engine/...", "internal/link"),
 	"internal/node":               role("internal/discovery", "internal/discovery/report", "internal/discovery/timing", "internal/forward", "internal/lockservice", "internal/server/tenant", "internal/fast", "internal/client", "internal/server", "internal/session", "internal/session/quota", "internal/protocol", "internal/cluster/...", "internal/engine/...", "internal/holdctx", "internal/link", "internal/discovery/status"),
-	".":                           role("internal/assembly", "internal/node", "internal/cluster/backup", "internal/cluster/health", "internal/cluster/members", "internal/holdctx", "internal/session", "internal/session/quota", "internal/protocol", "internal/engine/...", "internal/boottime", "internal/link"),
 
-	"internal/assembly": {"locktype", "internal/cluster/health", "internal/node"},
-	"internal/door":     {".", "internal/assembly", "internal/cluster/health", "internal/link", "internal/node", "internal/pkg/check", "internal/session", "internal/session/quota"},
+	// Scheduling, of which the core knows nothing.
+	"internal/spread":    {"locktype", "queue", "sessions", "fencing", "internal/state/wire", "internal/pkg/check", "internal/pkg/errs", "internal/pkg/shard"},
+	"internal/jobs/cron": {"locktype", "internal/state/wire", "internal/pkg/check", "internal/pkg/limits"},
+	"internal/jobs":      {"locktype", "internal/jobs/cron", "internal/node", "internal/pkg/...", "internal/protocol", "internal/session", "internal/state/wire"},
+	"internal/elections": {"locktype", "internal/pkg/check", "internal/pkg/namedstats"},
+
+	// The whole node.
+	"internal/assembly": {"internal/elections", "internal/jobs", "locktype", "internal/cluster/health", "internal/node"},
+	".":                 role("internal/jobs", "internal/jobs/cron", "internal/assembly", "internal/node", "internal/cluster/backup", "internal/cluster/health", "internal/cluster/members", "internal/holdctx", "internal/session", "internal/session/quota", "internal/protocol", "internal/engine/...", "internal/boottime", "internal/link"),
+	"internal/door":     {"internal/elections", "internal/jobs", ".", "internal/assembly", "internal/cluster/health", "internal/link", "internal/node", "internal/pkg/check", "internal/session", "internal/session/quota"},
 
 	// Packages built on the public API.
-	"app":                    {"internal/door", ".", "fencing", "internal/node", "internal/origin", "internal/pkg/hostport", "internal/pkg/logqueue", "internal/pkg/secrets", "internal/typed", "internal/engine/datadir"},
-	"election":               {"internal/door", "internal/pkg/backoff", "internal/pkg/check", "internal/pkg/cron", "internal/pkg/spread", "internal/pkg/proc", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
-	"dashboard":              {"internal/door", ".", "dashboard/api", "queue", "sessions", "fencing", "internal/typed", "internal/node", "internal/origin", "internal/protocol", "internal/engine/raft", "internal/cluster/health", "internal/pkg/cron", "internal/pkg/spread"},
+	"app":                    {"internal/door", ".", "fencing", "internal/engine/datadir", "internal/origin", "internal/pkg/hostport", "internal/pkg/logqueue", "internal/pkg/secrets", "internal/typed", "internal/engine/datadir"},
+	"election":               {"internal/elections", "internal/jobs", "internal/door", "internal/pkg/backoff", "internal/pkg/check", "internal/jobs/cron", "internal/spread", "internal/pkg/proc", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
+	"dashboard":              {"internal/door", ".", "dashboard/api", "queue", "sessions", "fencing", "internal/typed", "internal/node", "internal/origin", "internal/protocol", "internal/engine/raft", "internal/cluster/health", "internal/jobs/cron", "internal/spread"},
 	"dashboard/...":          {}, // programs that read the JSON link no Raft
 	"cmd/...":                {"internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed", "internal/cluster/health", "internal/cluster/backup", "internal/engine/datadir", "locktype"},
 	"adapters/...":           {".", "fencing", "adapters/internal/...", "locktest"},
-	"adapters/internal/once": {"internal/door", ".", "internal/node", "internal/pkg/check", "internal/pkg/cron"},
+	"adapters/internal/once": {"internal/jobs", "internal/door", ".", "internal/node", "internal/pkg/check", "internal/jobs/cron"},
 	"adapters/redistier":     {".", "fencing", "internal/boottime", "internal/holdctx"},
 	"metrics":                {".", "sessions"},
 	"metrics/...":            {".", "metrics", "locktest", "fencing"},
@@ -123,8 +129,6 @@ var mayImport = map[string][]string{
 	"tests/torture": {".", "remote", "fencing", "fencing/...", "internal/testing/crew", "internal/testing/harm", "internal/testing/ports"},
 
 	"tests/manifesttest/migrating": {".", "app", "election", "fencing"},
-
-	// Empty packages at paths that the tests of released modules import.
 }
 
 // role returns what every role of a node may import, and more.

@@ -1,11 +1,11 @@
-package node
+package jobs
 
 import (
 	"log/slog"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/jobs/cron"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
-	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 

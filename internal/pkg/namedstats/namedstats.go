@@ -1,13 +1,14 @@
-package node
+// Package namedstats keeps statistics by name, for as long as each name is in use.
+package namedstats
 
 import (
 	"iter"
 	"sync"
 )
 
-// NamedStats holds the statistics of a node's jobs, elections or spreads. Each becomes a series of metrics, so it lasts
+// A Table holds the statistics of a node's jobs, elections or spreads. Each becomes a series of metrics, so it lasts
 // only while it is retained. The zero value is empty.
-type NamedStats[T any] struct {
+type Table[T any] struct {
 	mu      sync.Mutex
 	entries map[string]*statsEntry[T]
 }
@@ -19,12 +20,12 @@ type statsEntry[T any] struct {
 }
 
 // Retain keeps the statistics of a name until release is called.
-func (s *NamedStats[T]) Retain(name string) (release func()) { return s.retain(name, 1) }
+func (s *Table[T]) Retain(name string) (release func()) { return s.retain(name, 1) }
 
 // Keep is Retain for a job that has ended, and so does not count for IsShared.
-func (s *NamedStats[T]) Keep(name string) (release func()) { return s.retain(name, 0) }
+func (s *Table[T]) Keep(name string) (release func()) { return s.retain(name, 0) }
 
-func (s *NamedStats[T]) retain(name string, users int) (release func()) {
+func (s *Table[T]) retain(name string, users int) (release func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := s.entryLocked(name)
@@ -42,14 +43,14 @@ func (s *NamedStats[T]) retain(name string, users int) (release func()) {
 }
 
 // IsShared reports whether a name is retained more than once.
-func (s *NamedStats[T]) IsShared(name string) bool {
+func (s *Table[T]) IsShared(name string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.entries[name] != nil && s.entries[name].users > 1
 }
 
 // Get returns the statistics of a name, or the zero value.
-func (s *NamedStats[T]) Get(name string) (stats T) {
+func (s *Table[T]) Get(name string) (stats T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e := s.entries[name]; e != nil {
@@ -59,7 +60,7 @@ func (s *NamedStats[T]) Get(name string) (stats T) {
 }
 
 // Values iterates over the statistics of all names. The loop's body must not call s.
-func (s *NamedStats[T]) Values() iter.Seq[T] {
+func (s *Table[T]) Values() iter.Seq[T] {
 	return func(yield func(T) bool) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -75,7 +76,7 @@ func (s *NamedStats[T]) Values() iter.Seq[T] {
 const maxUnretained = 1000
 
 // Update changes the statistics of a name. It adds an unknown name for good, or uses the empty name if there are too many.
-func (s *NamedStats[T]) Update(name string, update func(*T)) {
+func (s *Table[T]) Update(name string, update func(*T)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.entries[name] == nil && len(s.entries) >= maxUnretained {
@@ -84,7 +85,7 @@ func (s *NamedStats[T]) Update(name string, update func(*T)) {
 	update(&s.entryLocked(name).stats)
 }
 
-func (s *NamedStats[T]) entryLocked(name string) *statsEntry[T] {
+func (s *Table[T]) entryLocked(name string) *statsEntry[T] {
 	if s.entries == nil {
 		s.entries = make(map[string]*statsEntry[T])
 	}
@@ -95,7 +96,7 @@ func (s *NamedStats[T]) entryLocked(name string) *statsEntry[T] {
 }
 
 // Snapshot returns a copy of all statistics, or nil if there are none.
-func (s *NamedStats[T]) Snapshot() map[string]T {
+func (s *Table[T]) Snapshot() map[string]T {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.entries) == 0 {

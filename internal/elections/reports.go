@@ -1,16 +1,18 @@
-package node
+// Package elections holds the statistics and warnings that election.Run and election.Spread add to a node.
+package elections
 
 import (
 	"errors"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/namedstats"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
 // Reports holds what the elections and spreads of one process tell its operator. The zero value is empty.
 type Reports struct {
 	// The sources of locktype.Stats.Elections and Spreads.
-	Elections NamedStats[locktype.ElectionStats]
-	Spreads   NamedStats[locktype.SpreadStats]
+	Elections namedstats.Table[locktype.ElectionStats]
+	Spreads   namedstats.Table[locktype.SpreadStats]
 
 	failures     electionFailures
 	warnings     addedWarnings

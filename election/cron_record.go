@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/pkg/cron"
+	"github.com/quorumlock/quorumlock/internal/jobs/cron"
 )
 
 // An unstoredMark is a value that the cluster has refused to store.

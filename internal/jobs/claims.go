@@ -1,4 +1,4 @@
-package node
+package jobs
 
 import (
 	"context"
@@ -6,8 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/jobs/cron"
+	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
-	"github.com/quorumlock/quorumlock/internal/pkg/cron"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/protocol"
@@ -117,7 +118,7 @@ func (r *Registry) ClaimRun(ctx context.Context, job string, planned time.Time) 
 		}
 	}
 	won, last, err = r.evictor.claim(ctx, job, func() (bool, locktype.JobInfo, error) { return r.manager.ClaimTime(ctx, job, planned) })
-	if _, isInstance := r.core.Role().(*Instance); won && isInstance { // a remote client's session would count against its quota
+	if _, isInstance := r.core.Role().(*node.Instance); won && isInstance { // a remote client's session would count against its quota
 		r.manager.PublishOwner()
 	}
 	// The cluster may have been replaced during the call, so its start is read afterwards.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/door"
-	"github.com/quorumlock/quorumlock/internal/pkg/cron"
+	"github.com/quorumlock/quorumlock/internal/jobs/cron"
 )
 
 // finalStatsLifetime is for how long a finished job's statistics show a lost run. The alert rules look back as far.

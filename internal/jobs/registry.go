@@ -1,8 +1,13 @@
-package node
+// Package jobs claims the runs of scheduled jobs in the cluster, and counts what becomes of them. election.Cron, the
+// adapters and Node.ClaimTime all go through it. Its subpackage cron decides which run is due. See
+// docs/design/elections-and-jobs.md.
+package jobs
 
 import (
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/pkg/namedstats"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/locktype"
 )
@@ -11,17 +16,17 @@ import (
 // become of them.
 type Registry struct {
 	// Stats is the source of locktype.Stats.Jobs.
-	Stats NamedStats[locktype.JobStats]
+	Stats namedstats.Table[locktype.JobStats]
 	// NextRuns has the next planned time of each job for which this process calls election.Cron. The cluster stores no schedules.
-	NextRuns NamedStats[time.Time]
+	NextRuns namedstats.Table[time.Time]
 
-	core    *Node
+	core    *node.Node
 	manager *session.Manager
 	evictor *markEvictor
 }
 
 // NewRegistry returns the Registry of a node.
-func NewRegistry(core *Node) *Registry {
+func NewRegistry(core *node.Node) *Registry {
 	r := &Registry{core: core, manager: core.SessionManager()}
 	r.evictor = newMarkEvictor(r)
 	return r

@@ -9,8 +9,8 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/door"
-	"github.com/quorumlock/quorumlock/internal/node"
-	"github.com/quorumlock/quorumlock/internal/pkg/cron"
+	"github.com/quorumlock/quorumlock/internal/jobs"
+	"github.com/quorumlock/quorumlock/internal/jobs/cron"
 )
 
 // An outcome is the result of an attempt. It is zero if no attempt was made.
@@ -62,7 +62,7 @@ func (r *jobRunner) claim(ctx context.Context, hold *quorumlock.Hold, plan *cron
 		return r.node.ClaimTick(detached, r.name, plan.Claim)
 	}
 	won, _, err = door.Jobs(r.node).ClaimRun(detached, r.name, cron.Time(plan.Claim))
-	if errors.Is(err, node.ErrSkipped) {
+	if errors.Is(err, jobs.ErrSkipped) {
 		if run != 0 { // the cluster was replaced after the plan
 			r.reportMiss(cron.Miss{Runs: cron.Runs{First: run, Last: run, Count: 1}, Cause: err})
 		}
