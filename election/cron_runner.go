@@ -99,12 +99,12 @@ func (r *jobRunner) workUntilIdle(ctx context.Context) (next int64, err error) {
 	}
 }
 
-func (r *jobRunner) now() int64 { return door.Jobs(r.node).JobClock() }
+func (r *jobRunner) now() int64 { return door.Jobs(r.node).Clock() }
 
 // plan reads the job's record, which writes no log entry.
 func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
 	n := door.Core(r.node)
-	registers, err := door.Jobs(r.node).RegistersOfJob(ctx, r.name)
+	registers, err := door.Jobs(r.node).RegistersOf(ctx, r.name)
 	if err != nil {
 		return cron.Plan{}, err
 	}

@@ -181,7 +181,7 @@ func (l *spreadLoop) step(ctx context.Context, now time.Time) (next time.Time) {
 	next = earliest(next, l.keys.outage.update(l.keys.failures.count() > local.Work.Working, now))
 	if l.stopCause != nil {
 		l.keys.withdrawClaims(l.stopCause)
-		mayHaveReceiver := plan.HasOtherReceiver || !isSynced
+		mayHaveReceiver := plan.OthersAccept || !isSynced
 		if mayHaveReceiver && l.session != nil && now.Before(l.stopDeadline) {
 			next = earliest(next, l.stopDeadline)
 		} else {

@@ -53,7 +53,7 @@ func (r *spreadReporter) report(local spread.Local, plan *spread.Plan, now time.
 		LeaderlessKeys: plan.Leaderless.First,
 		ListFailing:    local.ListFailing,
 		IsInCrashLoop:  local.State == spread.Restarted && door.Core(r.node).CrashesInARow() > 1,
-		IsCrowded:      r.isCrowded(plan.Receivers),
+		IsCrowded:      r.isCrowded(plan.Accepting),
 		Records:        records,
 	}.Encode()
 	if text == r.text && leading == r.leading {
@@ -85,14 +85,14 @@ func (r *spreadReporter) count(own quorumlock.SpreadStats) {
 }
 
 // isCrowded reports whether this process runs more than one and a half shares of the keys of all its spreads, and one key.
-func (r *spreadReporter) isCrowded(receivers int) bool {
+func (r *spreadReporter) isCrowded(members int) bool {
 	var spreads, listed, held int
 	for s := range door.Elections(r.node).Spreads.Values() {
 		spreads++
 		listed += s.Keys
 		held += s.Leading
 	}
-	return spreads > 1 && 2*(held-1)*receivers > 3*listed
+	return spreads > 1 && 2*(held-1)*members > 3*listed
 }
 
 func (r *spreadReporter) warn(state spread.State, heldOutside spread.Sample) {

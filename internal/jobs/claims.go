@@ -46,9 +46,9 @@ func (r *Registry) ClaimTime(ctx context.Context, job string, planned time.Time)
 	now := m.Clock.Now() // other processes may have claimed later runs during the call
 	switch {
 	case errors.Is(err, ErrSkipped) && r.KnowsEarlierCluster(knownCluster, record):
-		r.ReportSkipped(r.JobLogger(job), job, cron.RunsAt(planned), ErrSkipped)
+		r.ReportSkipped(r.Logger(job), job, cron.RunsAt(planned), ErrSkipped)
 	case errors.Is(err, ErrSkipped):
-		r.ReportUnknown(r.JobLogger(job), job, cron.RunsAt(planned), ErrSkipped)
+		r.ReportUnknown(r.Logger(job), job, cron.RunsAt(planned), ErrSkipped)
 	case err == nil && last.Skipped:
 		err = skipError(job, planned)
 		if r.KnowsEarlierCluster(knownCluster, record) {
@@ -81,14 +81,14 @@ func (r *Registry) recordBeforeSkip(ctx context.Context, job string, planned tim
 	return record, err
 }
 
-// RegistersOfJob lists a job with its marks, at a cost that does not depend on the other jobs.
-func (r *Registry) RegistersOfJob(ctx context.Context, job string) ([]locktype.JobInfo, error) {
+// RegistersOf lists a job with its marks, at a cost that does not depend on the other jobs.
+func (r *Registry) RegistersOf(ctx context.Context, job string) ([]locktype.JobInfo, error) {
 	return r.core.Reader().Jobs(protocol.PreferOneJob(ctx), job)
 }
 
 // LastClaim returns a job's record, or the zero value if no run has been claimed. The read is linearizable.
 func (r *Registry) LastClaim(ctx context.Context, job string) (locktype.JobInfo, error) {
-	registers, err := r.RegistersOfJob(ctx, job)
+	registers, err := r.RegistersOf(ctx, job)
 	if err != nil || len(registers) == 0 || registers[0].Name != job {
 		return locktype.JobInfo{}, err
 	}
@@ -155,8 +155,8 @@ func (r *Registry) awaitPlannedTime(ctx context.Context, job string, planned tim
 	}
 }
 
-// JobClock returns the wall clock time in Unix milliseconds, unless most other clocks are known to be behind it.
-func (r *Registry) JobClock() int64 {
+// Clock returns the wall clock time in Unix milliseconds, unless most other clocks are known to be behind it.
+func (r *Registry) Clock() int64 {
 	return r.manager.Clock.Now().Add(-max(r.core.ClockLead(), 0)).UnixMilli()
 }
 

@@ -9,8 +9,8 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// JobLogger returns the logger for the lost runs of a job.
-func (r *Registry) JobLogger(job string) *slog.Logger {
+// Logger returns the logger for the lost runs of a job.
+func (r *Registry) Logger(job string) *slog.Logger {
 	if check.Name(job) != nil { // the name may be huge
 		job = check.Quote(job)
 	}
@@ -27,7 +27,7 @@ func (r *Registry) ReportSkipped(log *slog.Logger, job string, runs cron.Runs, c
 	} else {
 		log.Warn("runs skipped", "runs", runs.Count, "first", cron.Time(runs.First), "last", cron.Time(runs.Last), "err", cause)
 	}
-	now := cron.Time(r.JobClock())
+	now := cron.Time(r.Clock())
 	r.Stats.Update(job, func(s *locktype.JobStats) {
 		s.Skips += runs.Count
 		s.LastSkip = now

@@ -26,7 +26,7 @@ func (c *ceiling) find(r *round) (limit int, raisedAt time.Time) {
 		c.awaySince = append(c.awaySince, r.now)
 	}
 	for _, since := range c.awaySince {
-		if len(r.view.freeSince) == 0 || !r.hasPassed(r.endOfWaitForOthers(since)) {
+		if len(r.view.freeSince) == 0 || !r.isDueElseReplan(r.endOfWaitForOthers(since)) {
 			break
 		}
 		processes--

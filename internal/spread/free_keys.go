@@ -21,12 +21,12 @@ const (
 
 func (r *round) findLeaderlessKeys() {
 	for key, since := range r.view.freeSince {
-		if r.hasPassed(since.Add(leaderlessAfter)) {
+		if r.isDueElseReplan(since.Add(leaderlessAfter)) {
 			r.plan.Leaderless.Add(key)
 		}
 	}
 	for key, since := range r.view.outsideSince {
-		if r.hasPassed(since.Add(leaderlessAfter)) {
+		if r.isDueElseReplan(since.Add(leaderlessAfter)) {
 			r.plan.Leaderless.Add(key)
 			r.plan.HeldOutside.Add(key)
 		}
@@ -58,7 +58,7 @@ func (r *round) divideFreeKeys(lastJoin, raisedAt time.Time, ceiling int) (own, 
 	if isColdStart := len(established) == 0; isColdStart {
 		start = slices.MinFunc([]time.Time{lastJoin.Add(joinPatience), start.Add(maxJoinWait)}, time.Time.Compare)
 	}
-	if !r.hasPassed(start) {
+	if !r.isDueElseReplan(start) {
 		return nil, nil
 	}
 	start = latest(start, raisedAt) // a member that the ceiling has held back is not late
@@ -95,7 +95,7 @@ func (r *round) claimWithinLimits(own, overdue []string, room int) {
 	}
 	claimUpTo := func(window int, keys []string) {
 		for _, key := range keys {
-			if underWay < window && !r.local.Busy[key] && (room > 0 || r.hasPassed(r.endOfWaitForOthers(r.view.freeSince[key]))) {
+			if underWay < window && !r.local.Busy[key] && (room > 0 || r.isDueElseReplan(r.endOfWaitForOthers(r.view.freeSince[key]))) {
 				r.claim(key, sessions.ID{})
 				underWay++
 				room--
@@ -113,7 +113,7 @@ func (r *round) overdue(share []string, start time.Time, order stepInOrder) (key
 	for _, key := range share {
 		since := latest(r.view.freeSince[key], start)
 		turns := 1 + bits.Len(uint(order.membersAhead(key)))
-		if r.hasPassed(since.Add(time.Duration(turns) * claimPatience)) {
+		if r.isDueElseReplan(since.Add(time.Duration(turns) * claimPatience)) {
 			keys = append(keys, key)
 		}
 	}

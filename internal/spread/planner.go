@@ -52,10 +52,10 @@ type Plan struct {
 	WantsList bool
 	// OthersCanList reports whether another member gets its list. Otherwise the source of the lists is probably down.
 	OthersCanList bool
-	// Receivers counts the members that accept keys.
-	Receivers int
-	// HasOtherReceiver reports whether any other member accepts keys.
-	HasOtherReceiver bool
+	// Accepting counts the members that accept keys.
+	Accepting int
+	// OthersAccept reports whether any other member accepts keys.
+	OthersAccept bool
 	// Next is when the plan changes even without an event, or the zero time.
 	Next time.Time
 }
@@ -81,7 +81,7 @@ func (p *Planner) Plan(view *View, local Local, now time.Time) Plan {
 	}
 	view.self = cmp.Or(local.Session, view.self)
 	r := newRound(view, local, now)
-	r.plan.Receivers = len(accepting(r.members))
+	r.plan.Accepting = len(accepting(r.members))
 	p.noteMembers(r)
 	r.checkLists()
 	r.giveUpKeys()
@@ -105,7 +105,7 @@ func (r *round) checkLists() {
 			r.plan.OthersCanList = true
 		}
 		// An update waits for that member for as long as this one seems to get its list.
-		if m.report.State == NoList && m.report.ListFailing && r.hasPassed(r.local.ListedAt.Add(MaxListRetryDelay)) {
+		if m.report.State == NoList && m.report.ListFailing && r.isDueElseReplan(r.local.ListedAt.Add(MaxListRetryDelay)) {
 			r.plan.WantsList = true
 		}
 	}
@@ -113,7 +113,7 @@ func (r *round) checkLists() {
 		if r.plan.WantsList {
 			break
 		}
-		r.plan.WantsList = r.local.List.Has(key) && r.hasPassed(release.at.Add(releasePatience))
+		r.plan.WantsList = r.local.List.Has(key) && r.isDueElseReplan(release.at.Add(releasePatience))
 	}
 }
 
@@ -144,10 +144,10 @@ func (p *Planner) rebalance(r *round) {
 	}
 	p.imbalanceSince = cmp.Or(p.imbalanceSince, r.now)
 	// A member with an old list might queue for a key that the holder is about to remove.
-	if !r.hasPassed(p.imbalanceSince.Add(imbalancePatience)) || r.local.ListFailing {
+	if !r.isDueElseReplan(p.imbalanceSince.Add(imbalancePatience)) || r.local.ListFailing {
 		return
 	}
-	if !r.hasPassed(p.lastDeparture.Add(departurePatience)) && !r.hasPassed(p.imbalanceSince.Add(maxImbalance)) {
+	if !r.isDueElseReplan(p.lastDeparture.Add(departurePatience)) && !r.isDueElseReplan(p.imbalanceSince.Add(maxImbalance)) {
 		return
 	}
 	moves = slices.DeleteFunc(moves, func(t transfer) bool { return t.to != r.local.Session })

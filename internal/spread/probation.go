@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 )
 
 // Work says how the functions of a member's keys are doing.
@@ -26,17 +28,17 @@ type probation struct {
 	suspectSince time.Time // zero unless the member will be Failing if nothing changes
 	endedAt      time.Time // when the member last stopped being Failing
 
-	pause     time.Duration // before the next probe
-	probeAt   time.Time     // when the probe is due, or when it began
-	probe     string        // its key, or "" during the pause
-	heldSince time.Time     // of that key
+	pauses    backoff.Exponential // before the probes
+	probeAt   time.Time           // when the probe is due, or when it began
+	probe     string              // its key, or "" during the pause
+	heldSince time.Time           // of that key
 }
 
 func (p *probation) plan(r *round) {
 	switch {
 	case !p.isFailing:
 		p.watchWork(r)
-	case !r.plan.HasOtherReceiver:
+	case !r.plan.OthersAccept:
 		p.end(r.now) // a process that may fail is better than none
 	case p.probe == "":
 		p.startProbe(r)
@@ -57,18 +59,17 @@ func (p *probation) watchWork(r *round) {
 	}
 	p.suspectSince = cmp.Or(p.suspectSince, r.now)
 	// A key counts as failing for a while after an outage has ended. So a call must have failed that began later.
-	if r.hasPassed(p.suspectSince.Add(failingPatience)) && r.local.Work.LastFailedStart.After(p.suspectSince) {
+	if r.isDueElseReplan(p.suspectSince.Add(failingPatience)) && r.local.Work.LastFailedStart.After(p.suspectSince) {
 		p.isFailing = true
 		if r.now.Sub(p.endedAt) > forgetFailuresAfter {
-			p.pause = 0
+			p.pauses = backoff.Exponential{Min: minProbePause, Max: maxProbePause}
 		}
 		p.putOffProbe(r)
 	}
 }
 
 func (p *probation) putOffProbe(r *round) {
-	p.pause = min(max(2*p.pause, minProbePause), maxProbePause)
-	p.probeAt = r.now.Add(p.pause)
+	p.probeAt = r.now.Add(p.pauses.Next())
 	p.probe = ""
 	r.planAgainAt(p.probeAt)
 }
@@ -76,7 +77,7 @@ func (p *probation) putOffProbe(r *round) {
 // startProbe asks the busiest member for its oldest key, which is the most likely to work.
 func (p *probation) startProbe(r *round) {
 	donors := slices.DeleteFunc(accepting(r.members), func(m *load) bool { return m.keys <= m.report.Failing })
-	if !r.hasPassed(p.probeAt) || len(donors) == 0 || r.stateOf(r.local.Session) != Failing {
+	if !r.isDueElseReplan(p.probeAt) || len(donors) == 0 || r.stateOf(r.local.Session) != Failing {
 		return
 	}
 	donor := slices.MaxFunc(donors, func(a, b *load) int { return a.keys - b.keys })
@@ -101,15 +102,15 @@ func (p *probation) followProbe(r *round) {
 	case work.Working == 0, !work.LastFailedStart.Before(p.probeAt):
 		p.putOffProbe(r)
 	case p.heldSince.IsZero():
-		if r.hasPassed(p.probeAt.Add(probePatience)) {
+		if r.isDueElseReplan(p.probeAt.Add(probePatience)) {
 			p.putOffProbe(r)
 		}
-	case r.hasPassed(p.heldSince.Add(work.RecoveryTime)):
+	case r.isDueElseReplan(p.heldSince.Add(work.RecoveryTime)):
 		p.end(r.now)
 	}
 }
 
-func (p *probation) end(now time.Time) { *p = probation{pause: p.pause, endedAt: now} }
+func (p *probation) end(now time.Time) { *p = probation{pauses: p.pauses, endedAt: now} }
 
 // keysWorkElsewhere reports whether most keys work on some other member.
 func (r *round) keysWorkElsewhere() bool {

@@ -32,7 +32,7 @@ func newRound(view *View, local Local, now time.Time) *round {
 		r.newestFirst = append(r.newestFirst, l)
 		r.byID[m.session] = l
 		if m.session != local.Session && m.report.State.Accepts() {
-			r.plan.HasOtherReceiver = true
+			r.plan.OthersAccept = true
 		}
 	}
 	r.members = slices.Clone(r.newestFirst)
@@ -96,8 +96,8 @@ func (r *round) accepts() bool {
 	return r.local.State.Accepts() && r.stateOf(r.local.Session).Accepts()
 }
 
-// hasPassed reports whether a time has come. If it has not, the member plans again at that time.
-func (r *round) hasPassed(t time.Time) bool {
+// isDueElseReplan reports whether a time has come. If it has not, the member plans again at that time.
+func (r *round) isDueElseReplan(t time.Time) bool {
 	if !r.now.Before(t) {
 		return true
 	}
@@ -139,6 +139,9 @@ func (r *round) placeAbandonedKeys() {
 	var keys []string
 	for _, m := range inState(r.members, Stopping) {
 		keys = append(keys, r.movableKeys(m.member)...)
+	}
+	if len(keys) == 0 {
+		return
 	}
 	sortByHash(keys, 0 /* seed */)
 	ceiling := twiceAShare(r.allKeys(), len(allReceivers(r.members))) // a running key does not wait for processes that are away
@@ -186,5 +189,5 @@ func (r *round) shouldGiveUp(key string, l *lock) bool {
 	}
 	// A waiter that is not a member is a candidate of election.Run, which waits for every key.
 	successor := r.stateOf(l.successor())
-	return (successor.Accepts() || successor == Failing) && r.hasPassed(l.grantedAt.Add(minTerm))
+	return (successor.Accepts() || successor == Failing) && r.isDueElseReplan(l.grantedAt.Add(minTerm))
 }

@@ -26,10 +26,10 @@ func (s *Singleton) Abandon(err error) {
 
 func abandon(registry *jobs.Registry, job string, planned time.Time, err error) {
 	if isShutdown(err) {
-		registry.JobLogger(job).Warn("a claimed run is abandoned, because its scheduler or node is stopping", "err", err)
+		registry.Logger(job).Warn("a claimed run is abandoned, because its scheduler or node is stopping", "err", err)
 		return
 	}
-	log := registry.JobLogger(job)
+	log := registry.Logger(job)
 	if errors.Is(err, quorumlock.ErrHeld) {
 		// The user has asked to skip a run that would overlap. That is no fault, so it is counted without a warning.
 		log.Info("runs skipped", "runs", 1, "err", err)

@@ -14,8 +14,8 @@ func Logger(n *quorumlock.Node) *slog.Logger { return door.Core(n).SessionManage
 // ReportFailure logs a run that has failed, and counts it as election.Cron does.
 func ReportFailure(n *quorumlock.Node, job string, err error) {
 	registry := door.Jobs(n)
-	registry.JobLogger(job).Error("run failed", "err", err)
-	now := cron.Time(registry.JobClock())
+	registry.Logger(job).Error("run failed", "err", err)
+	now := cron.Time(registry.Clock())
 	registry.Stats.Update(job, func(s *quorumlock.JobStats) {
 		s.Failures++
 		s.LastFailure = now

@@ -178,7 +178,7 @@ func (c *Claims) settleLocked(record quorumlock.JobInfo, overdue int64) {
 		}
 		return true
 	})
-	log := c.jobs.JobLogger(c.job)
+	log := c.jobs.Logger(c.job)
 	c.jobs.ReportSkipped(log, c.job, cron.RunsAt(lost...), cause)
 	c.jobs.ReportUnknown(log, c.job, cron.RunsAt(unknown...), errInconclusive)
 }
@@ -189,11 +189,11 @@ func (c *Claims) noteFailureLocked(run unconfirmedRun) {
 	switch {
 	case isShutdown(run.err):
 	case hasWrongClock && tickErr.Last.Tick != 0: // a claim in the future blocks the job in every process
-		c.jobs.ReportSkipped(c.jobs.JobLogger(c.job), c.job, cron.RunsAt(run.planned), run.err)
+		c.jobs.ReportSkipped(c.jobs.Logger(c.job), c.job, cron.RunsAt(run.planned), run.err)
 	case hasWrongClock, errors.Is(run.err, quorumlock.ErrInvalid): // the record cannot tell about such a time or name
-		c.jobs.JobLogger(c.job).Warn("cannot claim a run", "planned", run.planned.UTC(), "err", run.err)
+		c.jobs.Logger(c.job).Warn("cannot claim a run", "planned", run.planned.UTC(), "err", run.err)
 	default:
-		c.jobs.JobLogger(c.job).Warn("cannot claim a run: it is lost unless another process claims it", "planned", run.planned.UTC(), "err", run.err)
+		c.jobs.Logger(c.job).Warn("cannot claim a run: it is lost unless another process claims it", "planned", run.planned.UTC(), "err", run.err)
 		c.addLocked(run)
 	}
 }

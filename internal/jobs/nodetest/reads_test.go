@@ -29,7 +29,7 @@ func claimSimilarJobs(t *testing.T, n *quorumlock.Node) (own []string) {
 }
 
 func registerNames(t *testing.T, n *quorumlock.Node, job string) (names []string) {
-	registers, err := door.Jobs(n).RegistersOfJob(t.Context(), job)
+	registers, err := door.Jobs(n).RegistersOf(t.Context(), job)
 	require.NoError(t, err)
 	for _, r := range registers {
 		names = append(names, r.Name)
@@ -58,7 +58,7 @@ func TestRegistersOfJobAcrossGroupsNeedOnlyTheJobsPermission(t *testing.T) {
 		require.Equal(t, own, registerNames(t, l.Node(2), "tenant"))
 		c := client()
 		require.Equal(t, own, registerNames(t, c, "tenant"))
-		_, err := door.Jobs(c).RegistersOfJob(t.Context(), "tenant/1")
+		_, err := door.Jobs(c).RegistersOf(t.Context(), "tenant/1")
 		require.ErrorIs(t, err, quorumlock.ErrDenied)
 	})
 }

@@ -76,7 +76,7 @@ var mayImport = map[string][]string{
 	"internal/node":               role("internal/discovery", "internal/discovery/report", "internal/discovery/timing", "internal/forward", "internal/lockservice", "internal/server/tenant", "internal/fast", "internal/client", "internal/server", "internal/session", "internal/session/quota", "internal/protocol", "internal/cluster/...", "internal/engine/...", "internal/holdctx", "internal/link", "internal/discovery/status"),
 
 	// Scheduling, of which the core knows nothing.
-	"internal/spread":    {"locktype", "queue", "sessions", "fencing", "internal/state/wire", "internal/pkg/check", "internal/pkg/errs", "internal/pkg/shard"},
+	"internal/spread":    {"locktype", "queue", "sessions", "fencing", "internal/state/wire", "internal/pkg/backoff", "internal/pkg/check", "internal/pkg/errs", "internal/pkg/shard"},
 	"internal/jobs/cron": {"locktype", "internal/state/wire", "internal/pkg/check", "internal/pkg/limits"},
 	"internal/jobs":      {"locktype", "internal/jobs/cron", "internal/node", "internal/pkg/...", "internal/protocol", "internal/session", "internal/state/wire"},
 	"internal/elections": {"locktype", "internal/pkg/check", "internal/pkg/namedstats"},
