@@ -19,36 +19,53 @@ type keyTrials struct {
 	*spreadCall
 	failures *keyFailures
 
-	// hasRoom ends when a quota has refused a key.
-	hasRoom  context.Context
-	makeRoom context.CancelFunc
-
 	mu      sync.Mutex
 	records int                // the locks that are held for a spread.Record
 	deadly  spread.KeyMap[int] // the deaths of the keys that have enough to be named
+	// refused is closed when a quota refuses a key, which has last happened at refusedAt. It is then replaced.
+	refused   chan struct{}
+	refusedAt time.Time
 }
 
 func newKeyTrials(call *spreadCall, failures *keyFailures) *keyTrials {
-	k := &keyTrials{spreadCall: call, failures: failures}
-	k.hasRoom, k.makeRoom = context.WithCancel(context.Background())
-	return k
+	return &keyTrials{spreadCall: call, failures: failures, refused: make(chan struct{})}
+}
+
+// makeRoom is for a key that a quota has refused. A single death may have hit thousands of keys, and their records must not
+// take the room of keys. So those trials end, and none begins for a while.
+func (k *keyTrials) makeRoom() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	close(k.refused)
+	k.refused = make(chan struct{})
+	k.refusedAt = time.Now()
+}
+
+func (k *keyTrials) room() (hasRoom bool, outOfRoom <-chan struct{}) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return time.Since(k.refusedAt) >= spread.TrialPeriod, k.refused
 }
 
 // begin publishes the deaths of a key, and waits as long as they demand, or until the key's first term t has ended. The
 // trial then continues in the background. end must be called once ctx has ended.
 func (k *keyTrials) begin(ctx context.Context, claim spread.Claim, t *Term) (end func()) {
 	wait := claim.Wait()
-	// A single death may have hit thousands of keys. Their records must not take the room of keys under a quota.
-	var outOfRoom <-chan struct{}
-	if wait == 0 {
-		outOfRoom = k.hasRoom.Done()
+	hasRoom, outOfRoom := k.room()
+	if wait > 0 {
+		outOfRoom = nil // such keys are few, and their records matter most
+	} else if !hasRoom {
+		return func() {}
 	}
 	record := spread.Record{Deaths: claim.Deaths, IsRunning: wait == 0}
 	// The key must run even if this lock is refused. The other members then count its deaths by themselves.
 	hold, _ := t.hold.Session().TryAcquire(ctx, t.Name()+spread.LockSuffix, quorumlock.Shared(), quorumlock.Value(record.Encode()))
 	publish := func(record spread.Record) {
-		if hold != nil {
-			_ = hold.SetValue(ctx, record.Encode()) // after an error, a death may be counted once too often or not at all
+		if hold == nil {
+			return
+		}
+		if err := hold.SetValue(ctx, record.Encode()); err != nil && ctx.Err() == nil && hold.Err() == nil {
+			k.log.Warn("cannot tell the other members about a key, so they may miscount its deaths", "key", claim.Key, "err", err)
 		}
 	}
 	remove := k.add(claim, hold != nil)
