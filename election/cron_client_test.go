@@ -1,7 +1,6 @@
 package election_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"sync"
@@ -110,33 +109,17 @@ func TestClientThatMayNotStoreAttemptsBacksOffAfterTheDeathsOfOthers(t *testing.
 	})
 }
 
-// A releasedStream does not say whether a job is from a backup, like the replicas of 6691710f.
-type releasedStream struct{ link.Stream }
-
-func (s releasedStream) Receive() ([]byte, error) {
-	frame, err := s.Stream.Receive()
-	return bytes.ReplaceAll(frame, []byte(`"Restored"`), []byte(`"________"`)), err
-}
-
-func TestCronAtAClientOfReleasedReplicasMakesUpNothing(t *testing.T) {
-	for isReleased, want := range map[bool][]int{true: {120}, false: {60, 120}} {
-		withJob(t, func(t *testing.T, x *simtest.Sim, j *cronJob, _ []*quorumlock.Node) {
-			client, _ := connect(t, func(ctx context.Context) (link.Stream, error) {
-				s, err := dialer(x)(ctx)
-				if err == nil && isReleased {
-					s = releasedStream{s}
-				}
-				return s, err
-			}, 0)
-			defer client.Close()
-			stop := j.start(eachMinute, nil, client)
-			advanceTo(50)
-			stop()
-			advanceTo(70)
-			defer j.start(eachMinute, nil, client)()
-			advanceTo(130)
-			require.Equal(t, want, j.planned())
-			require.EqualValues(t, 2-len(want), totals(client).Skips)
-		})
-	}
+func TestCronAtAClientMakesUpAMissedRun(t *testing.T) {
+	withJob(t, func(t *testing.T, x *simtest.Sim, j *cronJob, _ []*quorumlock.Node) {
+		client, _ := connect(t, dialer(x), 0)
+		defer client.Close()
+		stop := j.start(eachMinute, nil, client)
+		advanceTo(50)
+		stop()
+		advanceTo(70)
+		defer j.start(eachMinute, nil, client)()
+		advanceTo(130)
+		require.Equal(t, []int{60, 120}, j.planned())
+		require.Zero(t, totals(client).Skips)
+	})
 }

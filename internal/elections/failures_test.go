@@ -51,7 +51,7 @@ type panickingError struct{}
 func (e panickingError) Error() string { panic(e) }
 
 func TestErrorTextSurvivesAPanic(t *testing.T) {
-	require.Equal(t, "the Error method of node.panickingError has panicked", ShortErrorText(panickingError{}))
+	require.Equal(t, "the Error method of elections.panickingError has panicked", ShortErrorText(panickingError{}))
 	require.Equal(t, "the Error method of *url.Error has panicked", ShortErrorText((*url.Error)(nil)))
 	require.Equal(t, "no error was given", ShortErrorText(nil))
 }

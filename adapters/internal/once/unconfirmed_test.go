@@ -71,7 +71,7 @@ func settled(t *testing.T, c *Claims) quorumlock.JobStats {
 		return !c.isWatching
 	}, time.Minute, 100*time.Millisecond)
 	synctest.Wait()
-	return c.node.Stats().Jobs["job"]
+	return c.jobs.Stats.Get("job")
 }
 
 func TestRunLostInAnOutageIsReported(t *testing.T) {
