@@ -20,7 +20,7 @@ import (
 	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/jobs/cron"
+	"github.com/quorumlock/quorumlock/internal/state/cronmark"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
@@ -122,7 +122,7 @@ func TestJobsShowNoWrongHost(t *testing.T) {
 		require.Contains(t, page, "host unknown")
 		take(t, client.Node, "any")
 		claim(t, client.Node, "named", 1)
-		claim(t, client.Node, "named"+cron.FailedMark, 1)
+		claim(t, client.Node, "named"+cronmark.Failed, 1)
 		time.Sleep(2 * sessionOpenDelay)
 		for name, n := range map[string]*quorumlock.Node{"ambiguous": client.Node, "replica": c.Node(2)} {
 			_, err = n.OpenSession(ctxOf(t), quorumlock.RemoteClient(), quorumlock.Owner("laptop"))

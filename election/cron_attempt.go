@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/jobs"
 	"github.com/quorumlock/quorumlock/internal/jobs/cron"
+	"github.com/quorumlock/quorumlock/internal/state/cronmark"
 )
 
 // An outcome is the result of an attempt. It is zero if no attempt was made.
@@ -24,7 +25,7 @@ func (r *jobRunner) attempt(ctx context.Context, hold *quorumlock.Hold, guard *s
 	a := plan.Attempt
 	won, err := r.claim(ctx, hold, plan)
 	isRetry := plan.Claim == 0
-	cannotBeClaimed := errors.Is(err, quorumlock.ErrTooManyJobs) || isRetry && isRefused(cron.AttemptMark, err)
+	cannotBeClaimed := errors.Is(err, quorumlock.ErrTooManyJobs) || isRetry && isRefused(cronmark.Attempt, err)
 	switch {
 	case cannotBeClaimed && a.Run == 0: // the claim was only to show a skipped run
 		return outcome{}, nil
@@ -73,7 +74,7 @@ func (r *jobRunner) claim(ctx context.Context, hold *quorumlock.Hold, plan *cron
 
 // claimRetry records a retry before it begins, so that it counts even if it kills the process.
 func (r *jobRunner) claimRetry(ctx context.Context, a cron.Attempt) (won bool, err error) {
-	won, err = r.raise(ctx, cron.AttemptMark, a.Tick())
+	won, err = r.raise(ctx, cronmark.Attempt, a.Tick())
 	// Without a limit, retries must go on where they can never be counted.
 	isUncountable := errors.Is(err, quorumlock.ErrDenied) || err == nil && a.Number == cron.MaxAttempts
 	if isUncountable && r.planner.MaxAttempts == 0 {

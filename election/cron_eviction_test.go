@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cluster/backup"
 	"github.com/quorumlock/quorumlock/internal/jobs/cron"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/state/cronmark"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
@@ -46,7 +47,7 @@ func withOneReplica(t *testing.T, groups int, test func(t *testing.T, c *locktes
 func TestEvictionDoesNotWalkAStaleList(t *testing.T) {
 	withOneReplica(t, 1, func(t *testing.T, c *locktest.Cluster, n *quorumlock.Node) {
 		const marks = 3000
-		storeRegisters(t, n, "other/", cron.UpcomingMark, marks)
+		storeRegisters(t, n, "other/", cronmark.Upcoming, marks)
 		fillTo := quorumlock.MaxJobs - marks
 		storeRegisters(t, n, "tenant/", "", fillTo)
 		client, err := c.Client(t.Context(), quorumlock.Options{})
@@ -66,7 +67,7 @@ func TestEvictionDoesNotWalkAStaleList(t *testing.T) {
 func TestEvictionOfTheLastMarkByTwoClaimsOfOneJob(t *testing.T) {
 	withOneReplica(t, 1, func(t *testing.T, _ *locktest.Cluster, n *quorumlock.Node) {
 		storeRegisters(t, n, "tenant/", "", quorumlock.MaxJobs-1)
-		storeRegisters(t, n, "other/", cron.UpcomingMark, 1)
+		storeRegisters(t, n, "other/", cronmark.Upcoming, 1)
 		var claims sync.WaitGroup
 		for range 3 {
 			claims.Go(func() {
@@ -80,7 +81,7 @@ func TestEvictionOfTheLastMarkByTwoClaimsOfOneJob(t *testing.T) {
 
 func TestRestoreWithoutRoomForOptionalMarks(t *testing.T) {
 	withOneReplica(t, 2, func(t *testing.T, _ *locktest.Cluster, n *quorumlock.Node) {
-		for _, mark := range []string{"", cron.ScheduleMark, cron.SucceededMark, cron.UpcomingMark} {
+		for _, mark := range []string{"", cronmark.Schedule, cronmark.Succeeded, cronmark.Upcoming} {
 			storeRegisters(t, n, "job/", mark, 17_000)
 		}
 		var saved bytes.Buffer
@@ -113,7 +114,7 @@ func TestEvictionThatIsInterruptedDropsNoRun(t *testing.T) {
 		defer client.Close()
 		defer j.start(eachMinute, nil, client)()
 		advanceTo(20)
-		storeRegisters(t, nodes[0], "other/", cron.UpcomingMark, 100)
+		storeRegisters(t, nodes[0], "other/", cronmark.Upcoming, 100)
 		storeRegisters(t, nodes[0], "tenant/", "", quorumlock.MaxJobs-101)
 		<-listing
 		lock, err := nodes[0].Describe(t.Context(), "report"+cron.LockSuffix)
@@ -126,7 +127,7 @@ func TestEvictionThatIsInterruptedDropsNoRun(t *testing.T) {
 
 func TestEvictionReportsTheEndOfItsContext(t *testing.T) {
 	withOneReplica(t, 1, func(t *testing.T, c *locktest.Cluster, n *quorumlock.Node) {
-		storeRegisters(t, n, "other/", cron.UpcomingMark, 100)
+		storeRegisters(t, n, "other/", cronmark.Upcoming, 100)
 		storeRegisters(t, n, "tenant/", "", quorumlock.MaxJobs-100)
 		client, err := c.Client(t.Context(), quorumlock.Options{})
 		require.NoError(t, err)
@@ -144,7 +145,7 @@ func TestEvictionAtInstances(t *testing.T) {
 	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := locktest.New(t, locktest.Config{Instances: 3, Seed: testenv.Seed(t)})
-		storeRegisters(t, c.Node(1), "other/", cron.UpcomingMark, 300)
+		storeRegisters(t, c.Node(1), "other/", cronmark.Upcoming, 300)
 		storeRegisters(t, c.Node(1), "tenant/", "", quorumlock.MaxJobs-300)
 		var claims sync.WaitGroup
 		for _, id := range c.Replicas() {
@@ -156,7 +157,7 @@ func TestEvictionAtInstances(t *testing.T) {
 
 func TestEvictionInSeveralGroups(t *testing.T) {
 	withOneReplica(t, 2, func(t *testing.T, _ *locktest.Cluster, n *quorumlock.Node) {
-		storeRegisters(t, n, "other/", cron.UpcomingMark, 4000)
+		storeRegisters(t, n, "other/", cronmark.Upcoming, 4000)
 		storeRegisters(t, n, "tenant/", "", 2*quorumlock.MaxJobs-2000)
 	})
 }
@@ -170,7 +171,7 @@ func TestEvictionBeforeAFoundingLosesNoRegister(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, voters, 5)
 		n := c.Node(1)
-		storeRegisters(t, n, "other/", cron.UpcomingMark, 10)
+		storeRegisters(t, n, "other/", cronmark.Upcoming, 10)
 		storeRegisters(t, n, "tenant/", "", quorumlock.MaxJobs-11)
 		storeRegisters(t, n, "weekly/", "", 1)
 		time.Sleep(time.Second)

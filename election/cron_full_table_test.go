@@ -16,7 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/jobs/cron"
+	"github.com/quorumlock/quorumlock/internal/state/cronmark"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
@@ -216,9 +216,9 @@ func TestOptionalMarksMakeRoom(t *testing.T) {
 		fillJobTable(t, n)
 		for i := range lent {
 			require.NoError(t, n.Admin().ForgetJob(ctx, fmt.Sprint("tenant/", i, "/0")))
-			require.True(t, isStored(fmt.Sprint("other/", i, cron.LossMark)))
+			require.True(t, isStored(fmt.Sprint("other/", i, cronmark.Loss)))
 		}
-		require.False(t, isStored("other"+cron.UpcomingMark), "one optional mark does not displace another")
+		require.False(t, isStored("other"+cronmark.Upcoming), "one optional mark does not displace another")
 
 		defer j.start(eachMinute, nil, nodes...)()
 		advanceTo(190)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/jobs/cron"
+	"github.com/quorumlock/quorumlock/internal/state/cronmark"
 )
 
 // An unstoredMark is a value that the cluster has refused to store.
@@ -29,7 +30,7 @@ func (r *jobRunner) register(ctx context.Context, plan *cron.Plan) error {
 	if plan.IsChanged {
 		r.log.Warn("the job's schedule has changed, or differs between processes")
 	}
-	if _, err := r.raise(ctx, cron.ScheduleMark, plan.Registration.Tick()); err != nil {
+	if _, err := r.raise(ctx, cronmark.Schedule, plan.Registration.Tick()); err != nil {
 		return err
 	}
 	r.planner.Registered(plan.Registration, r.now())
@@ -54,7 +55,7 @@ func (r *jobRunner) keepInMemory(mark string, tick int64, err error) {
 	}
 	switch {
 	case isKnown:
-	case mark == cron.UpcomingMark:
+	case mark == cronmark.Upcoming:
 		r.log.Info("the cluster cannot record this job's next planned times, so a time that a deploy adds may run at once", "err", err)
 	default:
 		r.log.Error("the cluster cannot record how this job's runs end, so other processes take them for failed", "err", err)
@@ -71,10 +72,10 @@ func (r *jobRunner) keepInMemory(mark string, tick int64, err error) {
 // isRefused reports whether the cluster will not store a mark, although the job may run. Permissions that were written
 // for an earlier release may lack the later marks, and a job's name may be too long for an optional mark.
 func isRefused(mark string, err error) bool {
-	isOptional := cron.IsOptionalMark(mark)
+	isOptional := cronmark.IsOptional(mark)
 	switch {
 	case errors.Is(err, quorumlock.ErrDenied):
-		return isOptional || mark == cron.AttemptMark
+		return isOptional || mark == cronmark.Attempt
 	case errors.Is(err, quorumlock.ErrInvalid):
 		return isOptional
 	}
@@ -107,11 +108,11 @@ func (r *jobRunner) recordOutcome(ctx context.Context, result outcome) error {
 }
 
 func (r *jobRunner) recordSuccess(ctx context.Context, a cron.Attempt) error {
-	_, err := r.raise(ctx, cron.SucceededMark, a.Run)
-	if !isRefused(cron.SucceededMark, err) {
+	_, err := r.raise(ctx, cronmark.Succeeded, a.Run)
+	if !isRefused(cronmark.Succeeded, err) {
 		return err
 	}
-	r.keepInMemory(cron.SucceededMark, a.Run, err)
+	r.keepInMemory(cronmark.Succeeded, a.Run, err)
 	a.Deaths = 0 // a stored success would reset the count too
 	// The other processes would take an attempt without any outcome for a death, and pause a healthy job.
 	return r.endAttempt(ctx, a, cron.Failed)
@@ -122,7 +123,7 @@ func (r *jobRunner) recordFailure(ctx context.Context, a cron.Attempt, state cro
 	if err := r.endAttempt(ctx, a, state); err != nil {
 		return err
 	}
-	return r.record(ctx, cron.FailedMark, a.Run)
+	return r.record(ctx, cronmark.Failed, a.Run)
 }
 
 // endAttempt records in AttemptMark how an attempt has ended. Only AtLeastOnce uses that mark.
@@ -130,14 +131,14 @@ func (r *jobRunner) endAttempt(ctx context.Context, a cron.Attempt, state cron.A
 	if !r.planner.AtLeastOnce {
 		return nil
 	}
-	_, err := r.raise(ctx, cron.AttemptMark, a.Ended(state).Tick())
-	if !isRefused(cron.AttemptMark, err) {
+	_, err := r.raise(ctx, cronmark.Attempt, a.Ended(state).Tick())
+	if !isRefused(cronmark.Attempt, err) {
 		return err
 	}
 	if errors.Is(err, quorumlock.ErrTooManyJobs) {
 		// The attempt's own process could not have stored its outcome either, so a missing outcome proves no death.
 		state = cron.Failed
 	}
-	r.keepInMemory(cron.AttemptMark, a.Ended(state).Tick(), err)
+	r.keepInMemory(cronmark.Attempt, a.Ended(state).Tick(), err)
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/jobs/cron"
+	"github.com/quorumlock/quorumlock/internal/state/cronmark"
 )
 
 // finalStatsLifetime is for how long a finished job's statistics show a lost run. The alert rules look back as far.
@@ -115,8 +116,8 @@ func (r *jobRunner) shareLosses(ctx context.Context) error {
 		return nil
 	}
 	all := r.losses.all()
-	_, err := r.raise(ctx, cron.LossMark, all.Tick())
-	if isRefused(cron.LossMark, err) {
+	_, err := r.raise(ctx, cronmark.Loss, all.Tick())
+	if isRefused(cronmark.Loss, err) {
 		r.log.Warn("the cluster cannot record a lost run, so other processes may not show it", "err", err)
 	} else if err != nil {
 		return err

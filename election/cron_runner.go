@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/jobs/cron"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/state/cronmark"
 )
 
 // clockCheckInterval bounds how late a run is after the wall clock was set or the machine suspended, which timers ignore.
@@ -204,16 +205,16 @@ func (r *jobRunner) prepare(ctx context.Context) (cron.Plan, error) {
 	r.reportMiss(plan.Missed)
 	err = r.shareLosses(ctx)
 	if err == nil && plan.Adopted != 0 {
-		err = r.record(ctx, cron.SucceededMark, plan.Adopted)
+		err = r.record(ctx, cronmark.Succeeded, plan.Adopted)
 	}
 	if err == nil && plan.Registration != (cron.Registration{}) {
 		err = r.register(ctx, &plan)
 	}
 	if err == nil && plan.Upcoming != (cron.Registration{}) {
-		err = r.record(ctx, cron.UpcomingMark, plan.Upcoming.Tick())
+		err = r.record(ctx, cronmark.Upcoming, plan.Upcoming.Tick())
 	}
 	if err == nil && plan.TooLate.Run != 0 {
-		err = r.record(ctx, cron.AttemptMark, plan.TooLate.Tick())
+		err = r.record(ctx, cronmark.Attempt, plan.TooLate.Tick())
 	}
 	return plan, err
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/jobs/cron"
+	"github.com/quorumlock/quorumlock/internal/state/cronmark"
 )
 
 var errInterrupted = errors.New("its node was shut down before Cron had returned")
@@ -94,8 +95,8 @@ func (r *jobRunner) recordInterruption(ctx context.Context, a cron.Attempt) {
 	if !r.planner.AtLeastOnce {
 		return
 	}
-	_, err := r.raise(ctx, cron.AttemptMark, a.Ended(cron.Failed).Tick())
-	if err != nil && !isRefused(cron.AttemptMark, err) {
+	_, err := r.raise(ctx, cronmark.Attempt, a.Ended(cron.Failed).Tick())
+	if err != nil && !isRefused(cronmark.Attempt, err) {
 		r.log.Warn("the outcome of a run was not recorded", "planned", cron.Time(a.Run), "err", err)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/state/cronmark"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 )
@@ -178,11 +179,11 @@ func (r *Registry) ForgetJob(ctx context.Context, job string) error {
 	if result != nil && !errors.Is(result, errs.ErrNotHeld) || len(job) > cron.MaxName {
 		return result
 	}
-	registers, err := r.core.Reader().Jobs(ctx, job+cron.MarkPrefix)
+	registers, err := r.core.Reader().Jobs(ctx, job+cronmark.Prefix)
 	if err != nil && !errors.Is(err, errs.ErrDenied) { // a client may be allowed to manage only the job's own name
 		return err
 	}
-	for _, name := range cron.MarksOf(job, registers) {
+	for _, name := range cronmark.NamesOf(job, registers) {
 		if err := r.forgetRegister(ctx, name); err != nil && !errors.Is(err, errs.ErrNotHeld) {
 			return err
 		}

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/jobs/cron"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
+	"github.com/quorumlock/quorumlock/internal/state/cronmark"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -35,7 +35,7 @@ func newMarkEvictor(r *Registry) *markEvictor {
 func (e *markEvictor) claim(ctx context.Context, name string, claimOnce func() (bool, locktype.JobInfo, error)) (bool, locktype.JobInfo, error) {
 	for {
 		won, last, err := claimOnce()
-		needsRoom := errors.Is(err, errs.ErrTooManyJobs) && !cron.IsOptionalMark(name)
+		needsRoom := errors.Is(err, errs.ErrTooManyJobs) && !cronmark.IsOptional(name)
 		if !needsRoom {
 			return won, last, err
 		}
@@ -95,7 +95,7 @@ func (e *markEvictor) list(ctx context.Context) error {
 	registers, err := e.registry.core.Reader().Jobs(ctx, "" /* prefix */)
 	e.names = nil
 	for _, register := range registers {
-		if cron.IsOptionalMark(register.Name) {
+		if cronmark.IsOptional(register.Name) {
 			e.names = append(e.names, register.Name)
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/jobs/cron"
+	"github.com/quorumlock/quorumlock/internal/state/cronmark"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
@@ -123,7 +124,7 @@ func runJobAndSingleton(t *testing.T, n *quorumlock.Node) {
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
 	otherSchedule := cron.Registration{Since: time.Now().Add(-time.Minute).UnixMilli()}
-	_, err := n.ClaimTick(t.Context(), "report"+cron.ScheduleMark, otherSchedule.Tick())
+	_, err := n.ClaimTick(t.Context(), "report"+cronmark.Schedule, otherSchedule.Tick())
 	require.NoError(t, err)
 	running.Go(func() {
 		_ = election.Cron(t.Context(), n, "report", election.Every(100*time.Millisecond), func(ctx context.Context, _ time.Time, _ fencing.Token) error {

@@ -11,12 +11,12 @@ import (
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
-	"github.com/quorumlock/quorumlock/internal/jobs/cron"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/internal/state/cronmark"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
@@ -80,7 +80,7 @@ func (r *Restoration) Checksum() string { return r.info.Sum }
 
 // dropOptionalMarks leaves out the registers that a job can do without. They must not take the room of a claimed tick.
 func (r *Restoration) dropOptionalMarks() {
-	r.ticks = slices.DeleteFunc(r.ticks, func(t wire.JobRecord) bool { return cron.IsOptionalMark(t.Job) })
+	r.ticks = slices.DeleteFunc(r.ticks, func(t wire.JobRecord) bool { return cronmark.IsOptional(t.Job) })
 }
 
 // checkCapacity returns an error if the given number of groups cannot hold all ticks and lock delays. None of them may be

@@ -9,12 +9,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/jobs/cron"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/state/cronmark"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/machine"
 	"github.com/quorumlock/quorumlock/locktype"
@@ -97,7 +97,7 @@ func (ls *State) Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, e
 				if j := state.Job(prefix); j != nil {
 					infos = append(infos, machine.JobInfo(j, ls.ClaimsFrom))
 				}
-				wanted = prefix + cron.MarkPrefix
+				wanted = prefix + cronmark.Prefix
 			}
 			for j := range state.JobsWithPrefix(wanted) {
 				infos = append(infos, machine.JobInfo(j, ls.ClaimsFrom))
@@ -190,7 +190,7 @@ func (ls *State) JobWarnings() (warnings []string) {
 			}
 			for j := range state.Jobs() {
 				ahead := machine.JobInfo(j, ls.ClaimsFrom).Ahead(now)
-				name, mark := cron.CutMark(j.Name)
+				name, mark := cronmark.Cut(j.Name)
 				if ahead <= limits.MaxTickAhead || mark != "" && state.Job(name) != nil {
 					continue
 				}

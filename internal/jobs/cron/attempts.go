@@ -6,14 +6,14 @@ import "math"
 // a process that was only cut off can correct the report of its death.
 type AttemptState int
 
-// The states of an attempt. A successful attempt stays Begun, since SucceededMark records its end.
+// The states of an attempt. A successful attempt stays Begun, since cronmark.Succeeded records its end.
 const (
 	Begun  AttemptState = 0
 	Died   AttemptState = 1 // the next holder of the lock found no outcome
 	Failed AttemptState = 2 // the process recorded a failure itself, or its shutdown
 )
 
-// An Attempt is one call of a job's function. AttemptMark holds the latest, unless that is a first attempt that has not failed.
+// An Attempt is one call of a job's function. cronmark.Attempt holds the latest, unless that is a first attempt that has not failed.
 type Attempt struct {
 	Run    int64
 	Number int // from 1 in each run; 0 means that the run was skipped

@@ -2,7 +2,7 @@ package cron
 
 import "math"
 
-// Losses say when a job last lost a run, in whole seconds. LossMark holds them, because later runs overwrite the evidence
+// Losses say when a job last lost a run, in whole seconds. cronmark.Loss holds them, because later runs overwrite the evidence
 // in the other registers.
 type Losses struct {
 	SkippedAt int64 // when a process found a skipped run

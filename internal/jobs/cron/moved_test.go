@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock/internal/state/cronmark"
 )
 
 // daily answers in its zone.
@@ -142,7 +144,7 @@ func TestMovedRunThatCannotStartAtOnce(t *testing.T) {
 
 	t.Run("the process dies after the registration", func(t *testing.T) {
 		cluster, p := begin()
-		cluster.raise(ScheduleMark, plan(cluster, p, 0).Registration.Tick())
+		cluster.raise(cronmark.Schedule, plan(cluster, p, 0).Registration.Tick())
 		later := at(fiveOClock + 1)
 		require.Equal(t, []int64{at(fourOClock)}, cluster.work(t, &Planner{Schedule: p.Schedule, Start: later}, later))
 	})

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/state/cronmark"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -80,7 +81,7 @@ func TestPlanOfANewProcess(t *testing.T) {
 
 // The ForgetJob of a release leaves the marks, which can block the job.
 func TestMarkWithoutAClaimIsListed(t *testing.T) {
-	registers := []locktype.JobInfo{{Name: "a!"}, {Name: "a" + FailedMark, Tick: 7}, {Name: "b" + ScheduleMark, Tick: -1}}
+	registers := []locktype.JobInfo{{Name: "a!"}, {Name: "a" + cronmark.Failed, Tick: 7}, {Name: "b" + cronmark.Schedule, Tick: -1}}
 	require.Equal(t, []locktype.JobInfo{{Name: "a", Tick: 7, Failed: true}, {Name: "a!"}, {Name: "b"}}, FoldMarks(registers, ""))
 }
 

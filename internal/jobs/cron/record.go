@@ -7,71 +7,27 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/state/cronmark"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// The suffixes of a job's marks. Clusters and backups store them, so they must not change.
-const (
-	MarkPrefix    = "#cron-"
-	ScheduleMark  = MarkPrefix + "schedule"  // a Registration
-	SucceededMark = MarkPrefix + "succeeded" // the planned time of the last run that succeeded
-	FailedMark    = MarkPrefix + "failed"    // the planned time of the last run that failed
-	AttemptMark   = MarkPrefix + "attempt"   // an Attempt
-)
-
-// A job can run without its optional marks. Their suffixes end in ScheduleMark, so that the releases that do not know them
-// take them for the registrations of jobs without a run, and do not list them.
-const (
-	LossMark     = MarkPrefix + "lost" + ScheduleMark     // Losses
-	UpcomingMark = MarkPrefix + "upcoming" + ScheduleMark // a Registration for all of the next planned times
-)
-
-// IsOptionalMark reports whether a register's name, or a suffix alone, is that of an optional mark.
-func IsOptionalMark(name string) bool {
-	return strings.HasSuffix(name, LossMark) || strings.HasSuffix(name, UpcomingMark)
-}
-
 // LockSuffix turns a job's name into that of its lock, so that the job can lock its own name.
 const LockSuffix = "#singleton"
 
-// marks begins with the optional marks, which CutMark must try before ScheduleMark. The registration is next: left over
-// alone, it would make all runs since then look missed.
-var marks = [...]string{LossMark, UpcomingMark, ScheduleMark, AttemptMark, FailedMark, SucceededMark}
-
 // MaxName is the length of the longest job name that leaves room for the suffixes, except those of the optional marks.
-const MaxName = wire.MaxName - len(SucceededMark)
-
-// MarksOf returns the names of a job's marks in a list of registers, in the order in which to delete them.
-func MarksOf(job string, registers []locktype.JobInfo) (names []string) {
-	for _, mark := range marks {
-		if slices.ContainsFunc(registers, func(r locktype.JobInfo) bool { return r.Name == job+mark }) {
-			names = append(names, job+mark)
-		}
-	}
-	return names
-}
-
-// CutMark splits the name of a register into its job and the suffix of its mark, which is empty if it is no mark.
-func CutMark(name string) (job, mark string) {
-	for _, mark := range marks {
-		if job, ok := strings.CutSuffix(name, mark); ok {
-			return job, mark
-		}
-	}
-	return name, ""
-}
+const MaxName = wire.MaxName - len(cronmark.Succeeded)
 
 // FoldMarks turns a list of the registers with a prefix into one of jobs, sorted by name.
 func FoldMarks(registers []locktype.JobInfo, prefix string) []locktype.JobInfo {
 	marked := make(map[string][]locktype.JobInfo)
 	for _, r := range registers {
-		if job, mark := CutMark(r.Name); mark != "" {
+		if job, mark := cronmark.Cut(r.Name); mark != "" {
 			marked[job] = nil
 		}
 	}
 	jobs := slices.DeleteFunc(registers, func(r locktype.JobInfo) bool {
-		job, _ := CutMark(r.Name)
+		job, _ := cronmark.Cut(r.Name)
 		own, isMarked := marked[job]
 		if isMarked {
 			marked[job] = append(own, r)
@@ -104,19 +60,19 @@ type Record struct {
 func RecordOf(job string, registers []locktype.JobInfo, agreed int64) Record {
 	r := Record{limit: agreed + limits.MaxTickAhead.Milliseconds()}
 	for _, register := range registers {
-		switch name, mark := CutMark(register.Name); {
+		switch name, mark := cronmark.Cut(register.Name); {
 		case name != job:
-		case mark == ScheduleMark:
+		case mark == cronmark.Schedule:
 			r.Registration, r.IsRestored = parseRegistration(register.Tick), register.Restored
-		case mark == UpcomingMark:
+		case mark == cronmark.Upcoming:
 			r.Upcoming = parseRegistration(register.Tick)
-		case mark == LossMark:
+		case mark == cronmark.Loss:
 			r.Losses = parseLosses(register.Tick)
-		case mark == SucceededMark:
+		case mark == cronmark.Succeeded:
 			r.Succeeded = register
-		case mark == FailedMark:
+		case mark == cronmark.Failed:
 			r.Failed = register
-		case mark == AttemptMark:
+		case mark == cronmark.Attempt:
 			r.Attempt = parseAttempt(register.Tick)
 			r.attempted = register
 			r.attempted.Tick = r.Attempt.Run

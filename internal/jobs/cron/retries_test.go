@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/state/cronmark"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -55,12 +56,12 @@ func TestRetryPlans(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			registers := []locktype.JobInfo{
 				{Name: "a", Tick: at(0)},
-				{Name: "a" + FailedMark, Tick: at(0), ClaimedAt: Time(at(1))},
-				{Name: "a" + ScheduleMark, Tick: Registration{at(-1), s.fingerprint(at(-1))}.Tick()},
+				{Name: "a" + cronmark.Failed, Tick: at(0), ClaimedAt: Time(at(1))},
+				{Name: "a" + cronmark.Schedule, Tick: Registration{at(-1), s.fingerprint(at(-1))}.Tick()},
 			}
 			if c.last.Number > 0 {
 				c.last.Run = at(0)
-				registers = append(registers, locktype.JobInfo{Name: "a" + AttemptMark, Tick: c.last.Tick(), ClaimedAt: Time(at(1 + c.clockLead))})
+				registers = append(registers, locktype.JobInfo{Name: "a" + cronmark.Attempt, Tick: c.last.Tick(), ClaimedAt: Time(at(1 + c.clockLead))})
 			}
 			p, record := c.planner, RecordOf("a", registers, at(2))
 			p.Schedule, p.AtLeastOnce, p.Start = s, true, at(2)
@@ -78,9 +79,9 @@ func TestNewRunsResumeAfterTheBackoffOfDeaths(t *testing.T) {
 	s := mustSchedule(t, Every(time.Minute))
 	record := RecordOf("a", []locktype.JobInfo{
 		{Name: "a", Tick: at(0)},
-		{Name: "a" + FailedMark, Tick: at(0)},
-		{Name: "a" + AttemptMark, Tick: Attempt{Run: at(0), Number: 1, State: Died, Deaths: 3}.Tick(), ClaimedAt: Time(at(.5))},
-		{Name: "a" + ScheduleMark, Tick: Registration{at(-1), s.fingerprint(at(-1))}.Tick()},
+		{Name: "a" + cronmark.Failed, Tick: at(0)},
+		{Name: "a" + cronmark.Attempt, Tick: Attempt{Run: at(0), Number: 1, State: Died, Deaths: 3}.Tick(), ClaimedAt: Time(at(.5))},
+		{Name: "a" + cronmark.Schedule, Tick: Registration{at(-1), s.fingerprint(at(-1))}.Tick()},
 	}, at(11))
 	p := Planner{Schedule: s, AtLeastOnce: true, Start: at(1)}
 	plan, _ := p.Plan(&record, at(10), 0)

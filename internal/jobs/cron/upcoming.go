@@ -5,7 +5,7 @@ import (
 	"hash/crc32"
 )
 
-// A registration's fingerprint is only a sample, which misses a time that is added shortly after another. UpcomingMark
+// A registration's fingerprint is only a sample, which misses a time that is added shortly after another. cronmark.Upcoming
 // closes that gap. It has the format of a Registration, but its fingerprint covers every one of the next planned times.
 
 // maxUpcoming is the number of those times. The mark is renewed halfway, so that it covers the times after the last run.
@@ -39,7 +39,7 @@ func (s *Schedule) upcomingAfter(since int64) upcoming {
 	return u
 }
 
-// hasUpcoming reports whether UpcomingMark belongs to the registration. An earlier release registers a schedule without it.
+// hasUpcoming reports whether cronmark.Upcoming belongs to the registration. An earlier release registers a schedule without it.
 func (r *Record) hasUpcoming() bool {
 	return r.Upcoming.Since != 0 && r.Upcoming.Since >= r.Registration.Since && r.Upcoming.Since <= r.limit
 }
@@ -59,7 +59,7 @@ func (p *Planner) hasOwnSchedule(r *Record) bool {
 	return p.matches(r.Registration)
 }
 
-// planUpcoming plans to store UpcomingMark for this process's schedule, which must be registered by the record or the plan.
+// planUpcoming plans to store cronmark.Upcoming for this process's schedule, which must be registered by the record or the plan.
 func (p *Planner) planUpcoming(plan *Plan, r *Record) {
 	// Before the first run, the registration's sample suffices: it begins with the first planned time.
 	if r.last() == 0 {

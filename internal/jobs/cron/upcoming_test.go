@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/state/cronmark"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -36,16 +37,16 @@ func (c *table) work(t *testing.T, p *Planner, now int64) (runs []int64) {
 		}
 		p.Settle(max(plan.Unexpected.Unknown.Last, plan.Missed.Unknown.Last, plan.Missed.Last))
 		if plan.Registration != (Registration{}) {
-			c.raise(ScheduleMark, plan.Registration.Tick())
+			c.raise(cronmark.Schedule, plan.Registration.Tick())
 			p.Registered(plan.Registration, now)
 		}
 		if plan.Upcoming != (Registration{}) {
-			c.raise(UpcomingMark, plan.Upcoming.Tick())
+			c.raise(cronmark.Upcoming, plan.Upcoming.Tick())
 			c.upcomingWrites++
 		}
 		if plan.Claim != 0 {
 			c.raise("", plan.Claim)
-			c.raise(SucceededMark, plan.Claim)
+			c.raise(cronmark.Succeeded, plan.Claim)
 			runs = append(runs, plan.Claim)
 		}
 	}
@@ -124,11 +125,11 @@ func TestMissedRunIsMadeUpAfterAnEarlierRelease(t *testing.T) {
 		"a clock that was ahead":  {Since: at(70_000)},
 	} {
 		var cluster table
-		cluster.raise(ScheduleMark, Registration{at(-60_000), s.fingerprint(at(-60_000))}.Tick())
+		cluster.raise(cronmark.Schedule, Registration{at(-60_000), s.fingerprint(at(-60_000))}.Tick())
 		cluster.raise("", at(0))
-		cluster.raise(SucceededMark, at(0))
+		cluster.raise(cronmark.Succeeded, at(0))
 		if mark != (Registration{}) {
-			cluster.raise(UpcomingMark, mark.Tick())
+			cluster.raise(cronmark.Upcoming, mark.Tick())
 		}
 		require.Equal(t, []int64{at(60)}, cluster.work(t, &Planner{Schedule: s, Start: at(70)}, at(70)), name)
 	}

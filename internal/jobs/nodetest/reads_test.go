@@ -10,8 +10,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/door"
-	"github.com/quorumlock/quorumlock/internal/jobs/cron"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/state/cronmark"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
@@ -19,8 +19,8 @@ import (
 
 // claimSimilarJobs creates registers whose names begin with "tenant". It returns the registers of that job.
 func claimSimilarJobs(t *testing.T, n *quorumlock.Node) (own []string) {
-	own = []string{"tenant", "tenant" + cron.MarkPrefix + "of-a-later-release", "tenant" + cron.ScheduleMark, "tenant" + cron.SucceededMark}
-	others := []string{"tenant 1", "tenant#1", "tenant/1", "tenant/1" + cron.ScheduleMark}
+	own = []string{"tenant", "tenant" + cronmark.Prefix + "of-a-later-release", "tenant" + cronmark.Schedule, "tenant" + cronmark.Succeeded}
+	others := []string{"tenant 1", "tenant#1", "tenant/1", "tenant/1" + cronmark.Schedule}
 	for _, name := range append(others, own...) {
 		_, err := n.ClaimTick(t.Context(), name, 1)
 		require.NoError(t, err)

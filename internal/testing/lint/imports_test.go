@@ -4,15 +4,16 @@ package lint
 // stands for all packages below a directory. Imports point from the bottom of this table to its top.
 var mayImport = map[string][]string{
 	// The state machine and its formats. Programs that only check tokens link no Raft.
-	"sessions":               {},
-	"fencing":                {},
-	"fencing/...":            {"fencing", "fencing/..."},
-	"queue":                  {"sessions", "fencing"},
-	"locktype":               {"queue", "sessions", "fencing", "internal/state/wire", "internal/pkg/errs", "internal/pkg/limits", "internal/pkg/shard"},
-	"internal/state/wire":    {"queue", "sessions", "fencing"},
-	"internal/state/nameset": {},
-	"internal/state/lockfsm": {"queue", "sessions", "fencing", "internal/state/nameset", "internal/state/wire"},
-	"internal/state/machine": {"queue", "sessions", "fencing", "locktype", "internal/state/wire", "internal/state/lockfsm", "internal/engine/raft", "internal/link", "internal/pkg/..."},
+	"sessions":                {},
+	"fencing":                 {},
+	"fencing/...":             {"fencing", "fencing/..."},
+	"queue":                   {"sessions", "fencing"},
+	"locktype":                {"queue", "sessions", "fencing", "internal/state/wire", "internal/pkg/errs", "internal/pkg/limits", "internal/pkg/shard"},
+	"internal/state/wire":     {"queue", "sessions", "fencing"},
+	"internal/state/cronmark": {"locktype"},
+	"internal/state/nameset":  {},
+	"internal/state/lockfsm":  {"queue", "sessions", "fencing", "internal/state/nameset", "internal/state/wire"},
+	"internal/state/machine":  {"queue", "sessions", "fencing", "locktype", "internal/state/wire", "internal/state/lockfsm", "internal/engine/raft", "internal/link", "internal/pkg/..."},
 
 	// Small packages that several layers use.
 	"internal/pkg/...":       {},
@@ -77,8 +78,8 @@ var mayImport = map[string][]string{
 
 	// Scheduling, of which the core knows nothing.
 	"internal/spread":    {"locktype", "queue", "sessions", "fencing", "internal/state/wire", "internal/pkg/backoff", "internal/pkg/check", "internal/pkg/errs", "internal/pkg/shard"},
-	"internal/jobs/cron": {"locktype", "internal/state/wire", "internal/pkg/check", "internal/pkg/limits"},
-	"internal/jobs":      {"locktype", "internal/jobs/cron", "internal/node", "internal/pkg/...", "internal/protocol", "internal/session", "internal/state/wire"},
+	"internal/jobs/cron": {"internal/state/cronmark", "locktype", "internal/state/wire", "internal/pkg/check", "internal/pkg/limits"},
+	"internal/jobs":      {"internal/state/cronmark", "locktype", "internal/jobs/cron", "internal/node", "internal/pkg/...", "internal/protocol", "internal/session", "internal/state/wire"},
 	"internal/elections": {"locktype", "internal/pkg/check", "internal/pkg/namedstats"},
 
 	// The whole node.
@@ -88,7 +89,7 @@ var mayImport = map[string][]string{
 
 	// Packages built on the public API.
 	"app":                    {"internal/door", ".", "fencing", "internal/engine/datadir", "internal/origin", "internal/pkg/hostport", "internal/pkg/logqueue", "internal/pkg/secrets", "internal/typed", "internal/engine/datadir"},
-	"election":               {"internal/elections", "internal/jobs", "internal/door", "internal/pkg/backoff", "internal/pkg/check", "internal/jobs/cron", "internal/spread", "internal/pkg/proc", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
+	"election":               {"internal/state/cronmark", "internal/elections", "internal/jobs", "internal/door", "internal/pkg/backoff", "internal/pkg/check", "internal/jobs/cron", "internal/spread", "internal/pkg/proc", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
 	"dashboard":              {"internal/door", ".", "dashboard/api", "queue", "sessions", "fencing", "internal/typed", "internal/node", "internal/origin", "internal/protocol", "internal/engine/raft", "internal/cluster/health", "internal/jobs/cron", "internal/spread"},
 	"dashboard/...":          {}, // programs that read the JSON link no Raft
 	"cmd/...":                {"internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed", "internal/cluster/health", "internal/cluster/backup", "internal/engine/datadir", "locktype"},
