@@ -26,7 +26,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the tests build each release
       - uses: ./.github/actions/setup
@@ -40,7 +40,7 @@ jobs:
       # Tests that run as root create namespaces and mount small file systems.
       options: --init --privileged --tmpfs /dev/shm:rw,exec,size=8g
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
       - uses: ./.github/actions/setup
@@ -55,15 +55,15 @@ jobs:
       matrix:
         of: [simulation, real, instances, setback]
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-go@v6
+      - uses: actions/checkout@v7
+      - uses: actions/setup-go@v7
         with:
           go-version: "1.27"
       - run: |
           mkdir "$RUNNER_TEMP/soak"
           TMPDIR=$RUNNER_TEMP/soak go run ./internal/testing/soak -for 30m -of ${{ matrix.of }}
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: history-${{ matrix.of }}
           path: ${{ runner.temp }}/soak
@@ -77,7 +77,7 @@ jobs:
       # The sandbox creates namespaces and cgroups. The storage of images cannot lie on the container's own overlay.
       options: --init --privileged --cgroupns=host --volume /tmp
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
       - uses: ./.github/actions/setup
@@ -88,8 +88,8 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-go@v6
+      - uses: actions/checkout@v7
+      - uses: actions/setup-go@v7
         with:
           go-version: "1.27"
           check-latest: true # it also checks the standard library
@@ -114,8 +114,8 @@ jobs:
     runs-on: ${{ matrix.os }}
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-go@v6
+      - uses: actions/checkout@v7
+      - uses: actions/setup-go@v7
         with:
           go-version: "1.27"
       - if: runner.os == 'macOS'

@@ -9,12 +9,12 @@ runs:
       run: |
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
         [ "$GITHUB_REPOSITORY" = quorumlock/quorumlock ] || git fetch --tags https://github.com/quorumlock/quorumlock
-    - uses: actions/setup-go@v6
+    - uses: actions/setup-go@v7
       with:
         go-version: "1.27"
         check-latest: true
         cache: false # its key would ignore the job, and only the first job to end would save its builds
-    - uses: actions/cache@v4
+    - uses: actions/cache@v6
       with:
         path: |
           ~/.cache/go-build
@@ -23,7 +23,7 @@ runs:
           ~/go/pkg/mod
         key: ${{ github.job }}-${{ hashFiles('**/go.sum') }}
         restore-keys: ${{ github.job }}-
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with:
         init-shell: none
         generate-run-shell: false
