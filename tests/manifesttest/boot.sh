@@ -36,7 +36,7 @@ hide_system_directories() {
 }
 
 isolate() {
-	local controller
+	local hierarchy
 	ip link set lo up
 	ip link add pods address 02:00:00:00:00:01 type bridge # without a fixed MAC address, it would change with the pods
 	ip address add $host/16 dev pods
@@ -45,8 +45,8 @@ isolate() {
 	mount --bind "$state/resolv.conf" /etc/resolv.conf
 	hide_system_directories
 	# A kubelet collects statistics of its own cgroup and all below it, which must not be the whole machine's.
-	for controller in cpu cpuacct; do
-		[ ! -d "/sys/fs/cgroup/$controller/$cgroup" ] || echo 0 >"/sys/fs/cgroup/$controller/$cgroup/daemons/cgroup.procs"
+	for hierarchy in /sys/fs/cgroup{/cpu,/cpuacct,}; do # the last is that of cgroup v2
+		[ ! -d "$hierarchy/$cgroup" ] || echo 0 >"$hierarchy/$cgroup/daemons/cgroup.procs"
 	done
 }
 

@@ -36,6 +36,24 @@ clean_up() {
 trap clean_up EXIT
 trap 'exit 1' HUP INT TERM
 
+# With cgroup v2, a cgroup has only the controllers that its parent passes down, and a kubelet exits if its root lacks one.
+pass_down_controllers() {
+	local parent controller
+	for parent in /sys/fs/cgroup{,"/$cgroup"}; do
+		for controller in cpu cpuset hugetlb memory pids; do
+			if grep -qw $controller "$parent/cgroup.controllers"; then echo "+$controller" >"$parent/cgroup.subtree_control"; fi
+		done
+	done
+}
+
+# set_limit writes a setting of the sandbox's cgroup, in the hierarchy that has it.
+set_limit() { # FILE VALUE
+	local hierarchy
+	for hierarchy in "${hierarchies[@]}"; do
+		[ ! -f "$hierarchy/$cgroup/$1" ] || echo "$2" >"$hierarchy/$cgroup/$1"
+	done
+}
+
 mkdir "$dir"/{state,logs}
 for hierarchy in "${hierarchies[@]}"; do
 	for child in "" /daemons $(seq -f /node%g "$nodes"); do
@@ -44,10 +62,13 @@ for hierarchy in "${hierarchies[@]}"; do
 		# With cgroup v1, a new cpuset has no processors.
 		[ ! -f "$hierarchy/cpuset.mems" ] || for file in cpuset.cpus cpuset.mems; do cat "$hierarchy/$file" >"$path/$file"; done
 	done
-	[ ! -f "$hierarchy/memory.limit_in_bytes" ] || echo 6G >"$hierarchy/$cgroup/memory.limit_in_bytes"
-	# On a busy machine, a whole Kubernetes needs more than the share of one process.
-	[ ! -f "$hierarchy/cpu.shares" ] || echo 4096 >"$hierarchy/$cgroup/cpu.shares"
 done
+[ ! -f /sys/fs/cgroup/cgroup.controllers ] || pass_down_controllers
+set_limit memory.limit_in_bytes 6G
+set_limit memory.max 10G # cgroup v2 also counts the daemons, and their files in memory
+# On a busy machine, a whole Kubernetes needs more than the share of one process.
+set_limit cpu.shares 4096
+set_limit cpu.weight 400
 
 # In the background, since bash runs a trap only between commands or during wait.
 timeout --signal KILL $limit unshare --net --mount --pid --mount-proc --fork --kill-child \
