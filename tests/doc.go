@@ -9,5 +9,5 @@
 //
 //	go test ./tests/...
 //
-// The module is not published and has no stable API. Only examples/torture imports it.
+// The module is not published and has no stable API.
 package tests

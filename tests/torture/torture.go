@@ -1,10 +1,4 @@
-// Package torture injects faults into processes that lock through each other, and checks the history of their calls.
-// The command examples/torture runs it, and explains the flags.
-//
-// Where to read: client.go and service_claim.go are what is done with locks,
-// history.go and models.go how that is judged, nemesis.go, harm.go, starve.go, wipe.go and resize.go what
-// goes wrong, store.go what the token is for.
-package torture
+package main
 
 import (
 	"context"

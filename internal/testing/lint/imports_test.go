@@ -104,7 +104,6 @@ var mayImport = map[string][]string{
 	"remote/regions":         {".", "remote", "fencing"},
 	"locktest":               {"internal/door", ".", "sessions", "fencing", "internal/link", "internal/testing/lab", "internal/testing/probe", "internal/testing/simnet"},
 	"examples/...":           {".", "app", "metrics", "election", "locktest", "dashboard", "remote", "sessions", "fencing", "fencing/...", "internal/testing/crew", "internal/testing/ports"},
-	"examples/torture":       {"tests/torture"},
 	"bench":                  {".", "app", "election", "remote", "fencing", "internal/discovery/dir", "internal/pkg/shard", "internal/testing/lab", "internal/testing/probe", "internal/testing/ports", "internal/testing/subprocess"},
 
 	// Examples that supervise child processes. Those that users copy must not import the supervisor.

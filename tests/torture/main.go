@@ -1,14 +1,14 @@
 // Command torture hurts seven processes that lock through each other, for as long as it
 // is told, and holds all that their callers saw against what is promised.
 //
-//	go run ./examples/torture               half a minute
-//	go run ./examples/torture -for 30m      longer
-//	go run ./examples/torture -faults stop  one kind of harm only
-//	go run ./examples/torture -seed 7       the same faults in the same order
-//	go run ./examples/torture -groups 3     the names are spread over three Raft groups
-//	go run ./examples/torture -wipe         disks are lost and the list changes too
-//	go run ./examples/torture -replacements 300
-//	go run ./examples/torture -instances 30 -for 30m
+//	go run ./tests/torture               half a minute
+//	go run ./tests/torture -for 30m      longer
+//	go run ./tests/torture -faults stop  one kind of harm only
+//	go run ./tests/torture -seed 7       the same faults in the same order
+//	go run ./tests/torture -groups 3     the names are spread over three Raft groups
+//	go run ./tests/torture -wipe         disks are lost and the list changes too
+//	go run ./tests/torture -replacements 300
+//	go run ./tests/torture -instances 30 -for 30m
 //
 // With -wipe or -replacements the replicas have Options.Peers, so their ids change, and a worker's number is only
 // its place. -replacements loses one disk after the other, each once the last has healed, and does no other harm.
@@ -19,7 +19,7 @@
 // too, if the quorum survives that. After each half the voters must be exactly the listed addresses.
 //
 // With -instances the workers are so many identical instances with Options.Discover, on the loopback, and have faults
-// of their own: see tests/torture/instance_faults.go. They also claim planned runs, and do not call the lock service. With
+// of their own: see instance_faults.go. They also claim planned runs, and do not call the lock service. With
 // -replacements, one voter after the other is replaced by an instance at a new address.
 //
 // Otherwise each worker is a process of its own. Five have a replica, and two are clients without one, over package
@@ -36,13 +36,11 @@
 //
 // It ends with a table, and with status 0 only if nothing that is promised was broken.
 //
-// The code is in tests/torture.
+// Where to read: client.go and service_claim.go are what is done with locks,
+// history.go and models.go how that is judged, nemesis.go, harm.go, starve.go, wipe.go and resize.go what
+// goes wrong, store.go what the token is for.
 package main
 
-import (
-	"os"
+import "os"
 
-	"github.com/quorumlock/quorumlock/tests/torture"
-)
-
-func main() { os.Exit(torture.Main()) }
+func main() { os.Exit(Main()) }
