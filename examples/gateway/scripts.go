@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"embed"
 	"errors"
 	"fmt"
 	"os"
@@ -12,9 +11,6 @@ import (
 	"strconv"
 	"strings"
 )
-
-//go:embed worker.py worker.mjs
-var scripts embed.FS
 
 // An interpreter has the oldest version that its client supports.
 type interpreter struct {
@@ -53,7 +49,7 @@ func (i interpreter) check(ctx context.Context) error {
 	return nil
 }
 
-// layOutScripts writes the workers to dir, and copies the clients to where their imports find them. That stands in for
+// layOutScripts copies the workers to dir, and the clients to where their imports find them. That stands in for
 // pip and npm, and keeps Python's bytecode out of the checkout.
 func layOutScripts(dir string) error {
 	clients, err := findClients()
@@ -66,7 +62,7 @@ func layOutScripts(dir string) error {
 	}
 	module := filepath.Join(dir, "node_modules", "quorumlock")
 	return errors.Join(
-		os.CopyFS(dir, scripts),
+		os.CopyFS(dir, os.DirFS(filepath.Join(clients, "..", "examples", "gateway"))),
 		os.CopyFS(filepath.Join(dir, "quorumlock"), os.DirFS(filepath.Join(clients, "python", "src", "quorumlock"))),
 		os.CopyFS(filepath.Join(module, "src"), os.DirFS(filepath.Join(clients, "node", "src"))),
 		os.WriteFile(filepath.Join(module, "package.json"), manifest, 0o600),
