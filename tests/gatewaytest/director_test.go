@@ -1,11 +1,4 @@
-// Gateway shows processes that lock without being replicas: three workers in Go, one in Node, and one in Python, which
-// goes through a front door in a process of its own. Each adds to a ledger that they share. Meanwhile the front door is
-// killed and started again, and every replica is restarted. At the end, no entry is missing or written twice.
-//
-// Run it in a clone, with Python 3.10 and Node 26 or later. Their clients need no installation.
-//
-//	go run ./examples/gateway
-package main
+package gatewaytest
 
 import (
 	"context"
