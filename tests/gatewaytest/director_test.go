@@ -17,7 +17,8 @@ const (
 	roleEnv  = "GATEWAY_ROLE"
 )
 
-func main() {
+// playRole is the main function of a process that a test has started.
+func playRole() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)

@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) {
 	if os.Getenv(roleEnv) != "" { // this program, started by the test
-		main()
+		playRole()
 		return
 	}
 	os.Exit(m.Run())
