@@ -1,138 +1,98 @@
-// Command singleton runs an exporter on exactly one of five processes, and moves it:
-// when the process that runs it is asked to end, when it is frozen until its lease is
-// over, and when it is killed.
+// Command singleton runs an exporter on one instance at a time, and fences its writes. To try it as a single process:
 //
-//	go run ./examples/singleton              every record is exported exactly once
-//	go run ./examples/singleton -unfenced    the same without the token check
+//	QUORUMLOCK_DEV=1 go run ./examples/singleton
 //
-// Each worker is a process of its own, in which the application and its replica of the
-// lock cluster live side by side. They share one SQLite file, to which the exporter
-// appends numbered records, and nothing else. The program ends with an audit of that
-// file, and with status 0 only if every record is there exactly once, in order, one
-// late write was refused, and each successor went on within the stated time.
+// To see it move, run this in three terminals, with the ports 7001, 7002 and 7003 in the second line. Then stop the one that exports.
 //
-// On Windows, run the program in WSL, because it freezes a process with SIGSTOP.
+//	export QUORUMLOCK_DISCOVER=127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
+//	QUORUMLOCK_ADDRESS=127.0.0.1:7001 go run ./examples/singleton
 //
-// Where to read: worker.go is what an application does with the library, store.go how
-// a store checks tokens. director.go is the other side, which starts the workers and
-// makes their life hard.
+// The instances share the SQLite file exports.db, which stands for your database.
 package main
 
 import (
 	"context"
-	"flag"
-	"fmt"
-	"io"
+	"database/sql"
+	"log"
+	"log/slog"
 	"os"
 	"os/signal"
-	"runtime"
 	"syscall"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/testing/crew"
-)
+	_ "modernc.org/sqlite"
 
-const (
-	exitOK          = 0
-	exitFailed      = 1
-	exitUsage       = 2
-	exitInterrupted = 130
-
-	// lease is within what time after its death or freeze the exporter of a worker
-	// goes on elsewhere (SessionTTL).
-	lease           = 3 * time.Second
-	electionTimeout = 400 * time.Millisecond
-	// slack is what a slow machine may add.
-	slack = 2 * time.Second
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/app"
+	"github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/fencing/sqlfence"
 )
 
 func main() {
-	if os.Getenv(workerEnv) != "" {
-		os.Exit(workerMain())
-	}
-	// See crew.Start: the workers are tied to the thread that starts them.
-	runtime.LockOSThread()
-	os.Exit(run(os.Args[1:], os.Stdout, os.Stderr))
-}
-
-func run(args []string, stdout, stderr io.Writer) int {
-	flags := flag.NewFlagSet("singleton", flag.ContinueOnError)
-	flags.SetOutput(stderr)
-	unfenced := flags.Bool("unfenced", false, "do not check tokens, to see what they are for; the audit then fails")
-	verbose := flags.Bool("v", false, "show the log lines of the library")
-	if status, ok := crew.ParseFlags(flags, args); !ok {
-		return status
-	}
-	if !crew.CanPause {
-		fmt.Fprintln(stderr, "singleton: this demonstration freezes a process with SIGSTOP, which this system does not have;"+
-			" on Windows it needs WSL. It also runs on Linux, macOS and the BSDs")
-		return exitFailed
-	}
-	// SIGPIPE: whoever read the output has gone, which is no reason to leave the
-	// workers and their files behind.
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	interrupted := ctx
-	ctx, watchdog := crew.Watch(ctx)
-	defer watchdog.Stop()
-
-	dir, err := os.MkdirTemp("", "singleton-")
+	exporter, err := openExporter("exports.db")
 	if err != nil {
-		fmt.Fprintln(stderr, "singleton:", err)
-		return exitFailed
+		log.Fatal(err)
 	}
-	defer os.RemoveAll(dir)
-	d := &director{fenced: !*unfenced, verbose: *verbose, dir: dir, out: stdout, began: time.Now(), watchdog: watchdog}
-	a, err := d.run(ctx)
-	switch {
-	case interrupted.Err() != nil:
-		fmt.Fprintln(stderr, "singleton: interrupted; the workers are ended")
-		return exitInterrupted
-	case err != nil:
-		fmt.Fprintln(stderr, "singleton:", err)
-		return exitFailed
+	defer exporter.db.Close()
+	opts, err := app.FromEnv(os.Getenv)
+	if err != nil {
+		log.Fatal(err)
 	}
-	return d.conclude(stdout, a)
+	node, err := quorumlock.Open(opts)
+	if err != nil {
+		log.Fatal(err)
+	}
+	err = app.Serve(ctx, node, nil, func(ctx context.Context) error { return election.Run(ctx, node, "exporter", exporter.run) })
+	if err != nil {
+		log.Fatal(err)
+	}
 }
 
-// conclude prints the audit, says in words what it comes to, and returns the exit
-// status.
-func (d *director) conclude(w io.Writer, a audit) int {
-	fmt.Fprintf(w, "\nAudit of the store\n")
-	fmt.Fprintf(w, "  records exported             %5d, by %d workers in %d terms\n", a.records, a.workers, a.terms)
-	fmt.Fprintf(w, "  more than once, or missing   %5d\n", len(a.wrong))
-	for i, what := range a.wrong {
-		if i == 5 {
-			fmt.Fprintf(w, "    and %d more\n", len(a.wrong)-i)
-			break
+type exporter struct {
+	db    *sql.DB
+	fence *sqlfence.Fence
+}
+
+func openExporter(path string) (*exporter, error) {
+	fence, err := sqlfence.New(sqlfence.SQLite)
+	if err != nil {
+		return nil, err
+	}
+	db, err := sql.Open("sqlite", "file:"+path+"?_pragma=busy_timeout(10000)&_txlock=immediate")
+	return &exporter{db, fence}, err
+}
+
+// run exports a record every second until the term ends. If it fails, election.Run calls it again after a backoff.
+func (e *exporter) run(ctx context.Context, term *election.Term) error {
+	// Here and not in main, because an instance must start and vote even while the database is down.
+	if err := e.fence.CreateTable(ctx, e.db); err != nil {
+		return err
+	}
+	if _, err := e.db.ExecContext(ctx, "CREATE TABLE IF NOT EXISTS exports (token INTEGER NOT NULL)"); err != nil {
+		return err
+	}
+	for {
+		if err := e.export(ctx, term); err != nil {
+			return err
 		}
-		fmt.Fprintf(w, "    %s\n", what)
+		slog.Info("exported a record", "token", term.Token())
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return nil
+		}
 	}
-	fmt.Fprintf(w, "  late writes refused          %5d\n\nFail-over: until another worker exported\n", a.refused)
-	slow := false
-	for _, m := range d.moves {
-		fmt.Fprintf(w, "  %-15s %6.2f s (stated: %v)\n", m.what, m.took.Seconds(), m.stated)
-		slow = slow || m.took > m.stated+slack
-	}
-	fmt.Fprintln(w)
-	switch {
-	case slow:
-		fmt.Fprintln(w, "The check FAILS: a successor took longer than stated.")
-	case d.fenced && len(a.wrong) == 0 && a.refused > 0:
-		fmt.Fprintf(w, "The check HOLDS, after %.1f s: one exporter ran at a time, wherever it ran, and every record is\n"+
-			"there once. The worker that slept through the end of its term did write once more, and its\n"+
-			"token was too old for the store.\n", time.Since(d.began).Seconds())
-		return exitOK
-	case d.fenced && len(a.wrong) == 0:
-		fmt.Fprintln(w, "The check FAILS: no late write was tried and refused, so it shows nothing.")
-	case d.fenced:
-		fmt.Fprintln(w, "The check FAILS, and it should not have. This is a bug: please report it with the output above.")
-	case len(a.wrong) > 0:
-		fmt.Fprintln(w, "The check FAILS, which is what -unfenced is there to show. There were never two leaders at once,\n"+
-			"but a process that is frozen cannot see that its term has ended, and when it wakes it does the\n"+
-			"next thing in its program: here, export. Without -unfenced the store refuses that write.")
-	default:
-		fmt.Fprintln(w, "The check FAILS, though not as -unfenced meant to show: no record was written twice.")
-	}
-	return exitFailed
+}
+
+// export writes one record. A process that was paused may get here after its term has ended, and then Admit refuses it.
+func (e *exporter) export(ctx context.Context, term *election.Term) error {
+	return e.fence.Transact(ctx, e.db, nil, func(tx *sql.Tx) error {
+		if err := e.fence.Admit(ctx, tx, term.Name(), term.Token()); err != nil {
+			return err
+		}
+		_, err := tx.ExecContext(ctx, "INSERT INTO exports (token) VALUES (?)", int64(term.Token()))
+		return err
+	})
 }

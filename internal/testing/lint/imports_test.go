@@ -106,9 +106,6 @@ var mayImport = map[string][]string{
 	"examples/...":           {".", "app", "metrics", "election", "locktest", "dashboard", "remote", "sessions", "fencing", "fencing/...", "internal/testing/crew", "internal/testing/ports"},
 	"bench":                  {".", "app", "election", "remote", "fencing", "internal/discovery/dir", "internal/pkg/shard", "internal/testing/lab", "internal/testing/probe", "internal/testing/ports", "internal/testing/subprocess"},
 
-	// Examples that supervise child processes. Those that users copy must not import the supervisor.
-	"examples/cron": {".", "election", "fencing", "internal/testing/crew", "internal/testing/ports", "internal/testing/subprocess"},
-
 	// Test support. A package that is not named has only tests, or imports nothing of this module.
 	"internal/testing/...":         {},
 	"internal/testing/crew":        {"internal/testing/subprocess"},
