@@ -8,7 +8,6 @@ require (
 	github.com/quorumlock/quorumlock v0.0.0-20270108211637-f1cd5082a6c7
 	github.com/quorumlock/quorumlock/metrics v0.0.0
 	github.com/quorumlock/quorumlock/remote v0.0.0
-	github.com/quorumlock/quorumlock/tests v0.0.0
 	github.com/riverqueue/river v0.53.0
 	github.com/stretchr/testify v1.12.1
 	go.etcd.io/bbolt v1.5.1
@@ -24,7 +23,6 @@ require (
 	github.com/DataDog/zstd v1.4.5 // indirect
 	github.com/HdrHistogram/hdrhistogram-go v1.1.2 // indirect
 	github.com/VictoriaMetrics/metrics v1.18.1 // indirect
-	github.com/anishathalye/porcupine v1.3.1 // indirect
 	github.com/armon/go-metrics v0.4.1 // indirect
 	github.com/benbjohnson/clock v1.3.5 // indirect
 	github.com/beorn7/perks v1.0.1 // indirect
@@ -93,13 +91,6 @@ require (
 
 replace (
 	github.com/quorumlock/quorumlock => ..
-	github.com/quorumlock/quorumlock/adapters/asynq => ../adapters/asynq
-	github.com/quorumlock/quorumlock/adapters/gocron => ../adapters/gocron
-	github.com/quorumlock/quorumlock/adapters/goose => ../adapters/goose
-	github.com/quorumlock/quorumlock/adapters/migrate => ../adapters/migrate
-	github.com/quorumlock/quorumlock/adapters/robfigcron => ../adapters/robfigcron
 	github.com/quorumlock/quorumlock/metrics => ../metrics
 	github.com/quorumlock/quorumlock/remote => ../remote
-	github.com/quorumlock/quorumlock/tests => ../tests
-	github.com/quorumlock/quorumlock/tracing => ../tracing
 )
