@@ -11,7 +11,6 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/door"
-	"github.com/quorumlock/quorumlock/internal/link"
 )
 
 // Options configure a client: a node that has no replica and takes locks through one. Only Replicas is required. The
@@ -94,16 +93,13 @@ func connectOver(ctx context.Context, o Options, dial dialFunc, base quorumlock.
 	linkDialer.dialTCP = dial
 	base.Owner, base.SessionTTL, base.Logger = o.Owner, o.SessionTTL, o.Logger
 	base.OnJeopardy, base.Quotas, base.Tracer = o.OnJeopardy, o.Quotas, o.Tracer
-	// openClient may call the function twice. Earlier versions treated a trailing newline as part of the identity, so
-	// the first call keeps the newline, to resume their locks. If there are none to resume, a second call connects
-	// without the newline, starting at the address that has just worked.
-	node, err := id.openClient(ctx, func(clientIdentity *link.Identity) (*quorumlock.Node, error) {
-		linkDialer.repeatLastAddress()
-		route := linkDialer.route()
-		route.Cluster = o.Cluster
-		route.Identity = clientIdentity
-		return door.Connect(ctx, base, route)
-	})
+	route := linkDialer.route()
+	route.Cluster = o.Cluster
+	route.Identity = id
+	node, err := door.Connect(ctx, base, route)
+	if err != nil && id != nil && id.Release != nil {
+		id.Release()
+	}
 	if denial := linkDialer.denialError(); denial != nil && errors.Is(err, quorumlock.ErrNoQuorum) && ctx.Err() != nil {
 		return nil, fmt.Errorf("%w: %w", denial, ctx.Err()) // ctx ended before every address was tried
 	}

@@ -78,13 +78,6 @@ func (d *dialer) addressCount() int {
 	return len(d.urls) * d.maxHostAddrs
 }
 
-// repeatLastAddress makes the next dial use the same address as the previous dial, if there was one.
-func (d *dialer) repeatLastAddress() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.nextIndex = max(d.nextIndex, 1) - 1
-}
-
 // nextAddress advances the round-robin order. It returns the next URL and the next IP address of that URL's host.
 func (d *dialer) nextAddress(ctx context.Context) (target *url.URL, address string, err error) {
 	d.mu.Lock()

@@ -3,7 +3,6 @@ package remote
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
@@ -11,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"sync/atomic"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
@@ -22,19 +20,11 @@ import (
 // minIdentityLen is the minimum length in bytes of an identity, which must be unguessable.
 const minIdentityLen = 16
 
-// An identity is the secret by which the cluster recognizes a restarted client, so that the client can resume its
-// holds.
-type identity struct {
-	link.Identity
-	// untrimmedSecret is the Secret that earlier versions derive from the same bytes, including any line ending. It is
-	// nil if it equals Secret.
-	untrimmedSecret []byte
-}
-
-// loadIdentity returns the identity that Identity or IdentityFile specifies, or nil if neither is set. An identity file
-// stays locked until the identity's Release is called.
-func (o *Options) loadIdentity() (*identity, error) {
-	id, secret := new(identity), o.Identity
+// loadIdentity returns the identity that Identity or IdentityFile specifies, or nil if neither is set. By that
+// secret, the cluster recognizes a restarted client, so that the client can resume its holds. An identity file stays locked
+// until the identity's Release is called.
+func (o *Options) loadIdentity() (*link.Identity, error) {
+	id, secret := new(link.Identity), o.Identity
 	switch {
 	case o.IdentityFile != "" && secret != nil:
 		return nil, fmt.Errorf("%w: Identity and IdentityFile are both set", quorumlock.ErrOptions)
@@ -77,10 +67,8 @@ func (o *Options) loadIdentity() (*identity, error) {
 	if o.IdentityFile == "" {
 		trim = trimLineEnding
 	}
-	sum, untrimmed := sha256.Sum256(trim(secret)), sha256.Sum256(secret)
-	if id.Secret = sum[:]; untrimmed != sum {
-		id.untrimmedSecret = untrimmed[:]
-	}
+	sum := sha256.Sum256(trim(secret))
+	id.Secret = sum[:]
 	return id, nil
 }
 
@@ -112,42 +100,6 @@ func trimLineEnding(secret []byte) []byte {
 		}
 	}
 	return secret
-}
-
-// openClient calls open to create a client with the identity id, which may be nil.
-//
-// Earlier versions hash the secret with its line ending, and this version hashes it without. A process of an earlier
-// version may have left locks under the untrimmed form. Only the cluster knows whether such locks exist. So openClient
-// resumes the untrimmed identity first, and keeps that client if it holds any locks.
-func (id *identity) openClient(ctx context.Context, open func(*link.Identity) (*quorumlock.Node, error)) (node *quorumlock.Node, err error) {
-	if id == nil {
-		return open(nil)
-	}
-	release := func() {
-		if id.Release != nil {
-			id.Release()
-		}
-	}
-	defer func() {
-		if err != nil {
-			release()
-		}
-	}()
-	if id.untrimmedSecret != nil {
-		var discarded atomic.Bool
-		untrimmed := id.Identity
-		untrimmed.Secret, untrimmed.Release = id.untrimmedSecret, func() {
-			if !discarded.Load() { // a discarded client leaves the file locked for the second open
-				release()
-			}
-		}
-		if node, err = open(&untrimmed); err != nil || len(node.Resumed()) > 0 { // Resumed lists the holds that it took over
-			return node, err
-		}
-		discarded.Store(true)
-		_ = node.Shutdown(ctx) // it holds nothing, so after a failure it simply expires
-	}
-	return open(&id.Identity)
 }
 
 // readOrCreateIdentity reads an identity file. If the file does not exist, it is created with a random identity.

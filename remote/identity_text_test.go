@@ -2,7 +2,6 @@ package remote
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"encoding/binary"
 	"net/http/httptest"
 	"os"
@@ -13,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 )
@@ -46,19 +44,6 @@ func TestIdentityWithALineEnd(t *testing.T) {
 	leave(n, "job")
 	for _, content := range []string{someIdentity + "\n", someIdentity + "\r\n", "\uFEFF" + someIdentity + " \r\n\r\n", someIdentity} {
 		resume(content, "job")
-	}
-
-	// Earlier versions hash the whole file.
-	urls, err := parseReplicas(o.Replicas, nil)
-	require.NoError(t, err)
-	for name, content := range map[string]string{"text": "made by echo, long ago\n", "random": "\x00\xff\x80 some random bytes\n"} {
-		secret := sha256.Sum256([]byte(content))
-		earlier, err := door.Connect(patiently(t), quorumlock.Options{SessionTTL: o.SessionTTL},
-			link.Route{Identity: &link.Identity{Secret: secret[:]}, Dial: newDialer(urls, nil, nil).dial})
-		require.NoError(t, err)
-		leave(earlier, name)
-		resume(content, name)
-		resume(content, name)
 	}
 }
 
@@ -99,7 +84,7 @@ func TestClusterFileAsSaved(t *testing.T) {
 	require.Equal(t, saved, connect(), "a file that was not understood is written anew")
 }
 
-// Whatever an identity file has, a line end makes no difference, and the identity that earlier versions read in it is tried.
+// Whatever an identity file has, a line end makes no difference.
 func FuzzIdentityFile(f *testing.F) {
 	for _, seed := range []string{"", "short\n", someIdentity, someIdentity + "\r\n", "\uFEFF" + someIdentity, "fifteen letters\n", "\xff\xfe0123456789abcdef",
 		"\xff\xfe0\x001\x002\x003\x004\x005\x006\x007\x008\x009\x00a\x00b\x00c\x00d\x00e\x00f\x00\r\x00\n\x00", "\x00\x01\x02\xff random bytes\n",
@@ -108,7 +93,7 @@ func FuzzIdentityFile(f *testing.F) {
 	}
 	path := filepath.Join(f.TempDir(), "id")
 	f.Fuzz(func(t *testing.T, content []byte) {
-		read := func(content []byte) (*identity, error) {
+		read := func(content []byte) (*link.Identity, error) {
 			require.NoError(t, os.WriteFile(path, content, 0o600))
 			id, err := (&Options{IdentityFile: path}).loadIdentity()
 			if err == nil {
@@ -122,8 +107,6 @@ func FuzzIdentityFile(f *testing.F) {
 			return
 		}
 		require.NoError(t, err)
-		earlier := sha256.Sum256(content)
-		require.Contains(t, [][]byte{id.Secret, id.untrimmedSecret}, earlier[:])
 		require.GreaterOrEqual(t, len(trimFileSecret(content)), minIdentityLen)
 		for _, end := range []string{"\n", "\r\n"} {
 			again, err := read(append(slices.Clip(content), end...))

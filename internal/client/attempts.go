@@ -115,7 +115,14 @@ func exchangeHello(stream link.Stream, hello protocol.Hello, confirm func() bool
 	case len(frame) == 0 || frame[0] != protocol.FrameWelcome:
 		return w, fmt.Errorf("%w: no welcome", protocol.ErrMalformed)
 	}
-	return w, protocol.ReadJSON(frame, &w)
+	if err := protocol.ReadJSON(frame, &w); err != nil {
+		return w, err
+	}
+	isFromRelay := w.Groups == 0 // its rejection names no revision
+	if w.Revision == 0 && !isFromRelay {
+		return w, errOlderReplica
+	}
+	return w, nil
 }
 
 // markHelloSent reports whether an attempt is still needed, and if so records that it sends its hello.

@@ -210,7 +210,7 @@ func (c *Client) isOwnCluster(w *protocol.Welcome) bool {
 		// client that lost its sessions has no valid number, and a rejection carries none.
 		return true
 	}
-	// A replica of an older version registers any client, even one of another cluster, so check the client number that
+	// Without an ID, another cluster accepts a resumable client that it has once known, so check the client number that
 	// it assigned. The client's own cluster keeps the current number while the client's local lease is valid. After
 	// that it may assign a new one, which is always higher.
 	l, self := m.Groups()[0].Lease(), m.ID()

@@ -50,7 +50,6 @@ type Conn struct {
 	sessionsLost     bool                // the cluster or the slot's lock table was replaced, so the next server has none of our sessions
 
 	querySem       *semaphore.Weighted // see protocol.MaxQueries
-	revision       atomic.Int64        // protocol revision of the latest server
 	lastResponseAt atomic.Int64        // the uptime at which a query last made progress
 
 	// mu guards the fields below. It is acquired after manager.Mu.
@@ -186,7 +185,6 @@ func (c *Conn) serveLink(l establishedLink) {
 		m.BeginIncarnation(client, c.hello.FirstBatch)
 	}
 	m.Load.SetPath(relayOf(stream), replica)
-	c.revision.Store(int64(l.welcome.Revision))
 	c.setLink(stream)
 	if m.Ctx.Err() != nil { // closeLink may have missed it
 		stream.Close()

@@ -31,9 +31,6 @@ func (d *slotDialer) dialHosted(ctx context.Context, hosted *HostedReplica, bind
 	if err != nil {
 		return nil, err
 	}
-	if muxStreamOf(s) == nil && !link.IsPipe(s) {
-		s = newOutbox(s)
-	}
 	stopBinding, stopLifetime := context.AfterFunc(binding.ctx, s.Close), context.AfterFunc(hosted.Lifetime, s.Close)
 	return &slotLink{Stream: s, dialer: d, clusterBinding: binding, hosted: hosted, checked: true, stop: func() bool {
 		stopLifetime()

@@ -23,7 +23,7 @@ type mainLink struct {
 	successor chan establishedLink
 }
 
-// newMainLink returns the state of a new link. conn is nil if its replica cannot multiplex.
+// newMainLink returns the state of a new link.
 func newMainLink(stream link.Stream, conn *muxConn) *mainLink {
 	return &mainLink{stream: stream, silence: silenceDetector{conn: conn}, done: make(chan struct{}), successor: make(chan establishedLink, 1)}
 }
@@ -75,8 +75,7 @@ func (c *Client) renewalTimeLeft(l *mainLink) (left time.Duration) {
 	m := c.Manager
 	left = math.MaxInt64
 	for _, g := range m.Groups() {
-		// A replica may delay a renewal by batchDelay, to batch it with others. Allow for that even on a new link:
-		// current replicas shorten the delay of a link's first renewal, but older versions do not. Also allow for
+		// A replica may delay a renewal by batchDelay, to batch it with others. Also allow for
 		// CPU starvation: this process waits for a CPU ackWakeups times to handle the acknowledgment.
 		lease, batchDelay := g.Lease(), protocol.RenewalBatchDelay(c.hello.TTL, m.ElectionTimeout)
 		left = min(left, c.ackTimeLeft(lease, lease.Renewed, batchDelay)+c.cpuStarvationSlack(ackWakeups))

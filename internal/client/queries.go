@@ -107,14 +107,10 @@ func (c *Conn) query(ctx context.Context, q protocol.Query, v any) error {
 // queryOnce sends q and waits for the response, without retrying. ok is false if no response arrived.
 func (c *Conn) queryOnce(ctx context.Context, q protocol.Query) (resp protocol.Response, ok bool) {
 	// A burst waits here, where it delays no renewal and the server need not refuse it.
-	weight := int64(1)
-	if c.revision.Load() == 0 {
-		weight = protocol.MaxQueries / protocol.MaxQueriesAtRevision0
-	}
-	if c.querySem.Acquire(ctx, weight) != nil {
+	if c.querySem.Acquire(ctx, 1) != nil {
 		return resp, false
 	}
-	defer c.querySem.Release(weight)
+	defer c.querySem.Release(1)
 	pq := c.startQuery(ctx, q, 1 /* window */)
 	if pq == nil {
 		return resp, false

@@ -10,7 +10,7 @@ import (
 // A silenceDetector pings the replica of a main link while a caller waits and nothing arrives. Renewals alone would reveal
 // a frozen replica only after half of the TTL.
 type silenceDetector struct {
-	conn      *muxConn      // nil if the replica is too old to answer pings
+	conn      *muxConn
 	received  atomic.Bool   // a frame has arrived since the last poll
 	snapshots atomic.Int64  // number of snapshots received
 	heardAt   atomic.Int64  // the uptime of the last poll that found a new frame
@@ -31,7 +31,6 @@ func (d *silenceDetector) poll(now time.Duration, isAwaited func() bool) time.Du
 		d.heardAt.Store(int64(now))
 	case d.pingedAt != 0:
 		return now - d.pingedAt
-	case d.conn == nil:
 	case d.conn.AckWait() > 0 && isAwaited(): // a link to a slot has timed out or been opened, which is as good as a ping
 		d.pingedAt = now - d.conn.AckWait()
 		return now - d.pingedAt
@@ -46,14 +45,11 @@ func (d *silenceDetector) poll(now time.Duration, isAwaited func() bool) time.Du
 func (c *Client) isSilent(d *silenceDetector) bool {
 	m := c.Manager
 	silence := d.poll(m.Uptime(), func() bool {
-		// A large frame in transit looks like silence: a snapshot, or a response without flow control.
+		// A snapshot in transit looks like silence, since it is one large frame.
 		if d.snapshots.Load() < int64(len(m.Groups())) {
 			return false
 		}
-		if c.hasQueries() {
-			return d.conn.revision >= 1
-		}
-		return m.AwaitsServer() || m.Load.IsRenewalLate() || d.conn.AckWait() > 0
+		return c.hasQueries() || m.AwaitsServer() || m.Load.IsRenewalLate() || d.conn.AckWait() > 0
 	})
 	if silence == 0 {
 		return false

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -20,7 +19,7 @@ func FuzzSlotLink(f *testing.F) {
 		w := protocol.JSONFrame(protocol.FrameWelcome, protocol.Welcome{Client: sessions.ID{Replica: sessions.FirstClient + 1, Epoch: 1}, Cluster: cluster, Replica: 1, Groups: 1, ElectionTimeout: time.Second})
 		f.Add(w, []byte{}, "")
 		f.Add(w, []byte{}, "id")
-		f.Add(protocol.JSONFrame(protocol.FrameCluster, protocol.ClusterRef{Name: "fuzz", ID: "id"}), w, "id")
+		f.Add(protocol.JSONFrame(protocol.FrameCluster, protocol.SlotHelloResponse{ClusterRef: protocol.ClusterRef{Name: "fuzz", ID: "id"}, Revision: protocol.Revision}), w, "id")
 	}
 	f.Add([]byte{}, []byte{}, "")
 	f.Fuzz(func(t *testing.T, first, second []byte, id string) {
@@ -41,7 +40,7 @@ func FuzzSlotLink(f *testing.F) {
 			}
 			var w protocol.Welcome
 			require.NoError(t, protocol.ReadJSON(frame, &w))
-			require.True(t, w.RejectReason != "" || id == "" && strings.HasPrefix(w.Cluster, "fuzz, "), "%q", frame)
+			require.NotEmpty(t, w.RejectReason, "%q", frame)
 		})
 	})
 }

@@ -171,7 +171,7 @@ func (rt *ReplicaTier) connect(ctx context.Context, h protocol.SlotHello, to uin
 	// Only the hello of a remote client (a process without a replica) has a certificate name or a host address.
 	slot, forRemoteClient, conn := h.Slot, h.Name != "" || h.Host != "", rt.muxPool.get(to)
 	if proc.IsClosed(conn.done) && conn.err == nil {
-		return rt.muxPool.openStream(ctx, conn, to, forRemoteClient)
+		return rt.muxPool.openStream(ctx, conn, forRemoteClient)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -181,7 +181,7 @@ func (rt *ReplicaTier) connect(ctx context.Context, h protocol.SlotHello, to uin
 		owner := rt.OwnerOf(slot)
 		return owner != to && (owner != 0 || slices.ContainsFunc(rt.monitor.Voters(), unreachable))
 	})
-	return rt.muxPool.openStream(ctx, conn, to, forRemoteClient)
+	return rt.muxPool.openStream(ctx, conn, forRemoteClient)
 }
 
 // cancelWhen polls condition in the background until ctx is done, and calls cancel once it holds.

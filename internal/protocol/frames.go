@@ -29,7 +29,6 @@ const (
 	FrameMux          = 't' // client or relaying replica, as the first frame of a multiplexed connection: a SlotHello, used only to identify the client
 	FrameStreams      = 'x' // either end: records of the multiplexed streams; see package mux
 
-	// These frames are sent only to a peer of revision 1 or later.
 	FrameOpen      = 'p' // client or relaying replica, in place of FrameSlot and FrameHello: see SlotOpen
 	FrameOpened    = 'd' // owner of a slot: a SlotOpened
 	FrameOwners    = 'm' // replica, when a slot has moved: the owner of each slot, or 0, as a JSON array

@@ -15,7 +15,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite testdata/frames.json")
 
-// The keys of a frame are a format, which earlier releases read. So are those of the bodies of responses.
+// The keys of a frame are a format, which the last release reads. So are those of the bodies of responses.
 func TestFramesKeepTheirKeys(t *testing.T) {
 	var got strings.Builder
 	for _, v := range []any{

@@ -25,9 +25,8 @@ const (
 	StreamBatch = 256
 	// FirstStreamBatch replaces StreamBatch for the first responses of a list.
 	FirstStreamBatch = 16
-	// MaxQueries is the number of queries with a single response that a client has in flight on one link. A server of
-	// revision 0 refuses more than MaxQueriesAtRevision0.
-	MaxQueries, MaxQueriesAtRevision0 = 256, 64
+	// MaxQueries is the number of queries with a single response that a client has in flight on one link.
+	MaxQueries = 256
 )
 
 // A Query is a request that a client sends outside the log, usually a read. Kind determines which of the other fields

@@ -20,8 +20,7 @@ const (
 	ResponseQueues
 )
 
-// ChunkAck acknowledges a chunk and those before it. It is a QueryAck, which a relay of any revision passes on, for the
-// number 0, which no query has.
+// ChunkAck acknowledges a chunk and those before it. It is a QueryAck for the number 0, which no query has.
 var ChunkAck = JSONFrame(FrameQuery, Query{Kind: QueryAck})
 
 // Frame encodes c as a FrameResponses.

@@ -102,7 +102,8 @@ func (cc *clientConn) close(err error) error {
 	s := cc.srv
 	defer s.Goroutines.Done()
 	cc.cancel(err)
-	if err = context.Cause(cc.ctx); errors.Is(err, protocol.ErrMalformed) || errors.Is(err, errSlowClient) || errors.Is(err, errHandshakeTimeout) {
+	err = context.Cause(cc.ctx)
+	if errors.Is(err, protocol.ErrMalformed) || errors.Is(err, errSlowClient) || errors.Is(err, errHandshakeTimeout) || errors.Is(err, errOlderClient) {
 		s.warnLimiter.Do(func() {
 			s.Log.Warn("link of a client closed", "client", cc.id.Replica, "name", cc.caller.Name, "host", cc.caller.Host, "err", err)
 		})

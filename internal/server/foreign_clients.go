@@ -4,10 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
-	"time"
 
-	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
@@ -19,21 +16,13 @@ import (
 
 var errForeignClient = errors.New("quorumlock: the client and this replica belong to different clusters")
 
-const (
-	// A replica remembers at least the latest maxKnownClients clients, and tracks at most maxWaitingPeriods waiting
-	// periods (see below).
-	maxKnownClients, maxWaitingPeriods = 1 << 14, 1 << 16
-	// A foreign client of an older release is rejected until it has completed a waiting period. The period lasts for at
-	// least WaitingPeriodHellos hellos (connection attempts), and restarts after WaitingPeriodGap without a hello.
-	WaitingPeriodHellos, WaitingPeriodGap = 4, 15 * time.Second
-)
+// A replica remembers at least the latest maxKnownClients clients.
+const maxKnownClients = 1 << 14
 
 // A clientHistory holds what a replica knows about clients beyond the state machine. It identifies a client by its key,
 // a hash of the client's name and secret. Replica.Mu guards it.
 type clientHistory struct {
-	recent, older  map[[16]byte]bool // two generations of the keys of clients that have registered in this cluster
-	waitingPeriods map[[16]byte]waitingPeriod
-	sweptAt        time.Duration // the uptime when stale waiting periods were last removed
+	recent, older map[[16]byte]bool // two generations of the keys of clients that have registered in this cluster
 }
 
 // addKnown records the key of a client of this cluster.
@@ -42,34 +31,6 @@ func (h *clientHistory) addKnown(key [16]byte) {
 		h.older, h.recent = h.recent, make(map[[16]byte]bool)
 	}
 	h.recent[key] = true
-}
-
-// recordForeignHello reports whether a foreign client's waiting period is over, counting the current hello. It is over
-// once the client has sent at least WaitingPeriodHellos hellos, over at least ttl. These hellos show that the client
-// has found no replica of its own cluster, since it would have stayed there. If they stop for longer than
-// WaitingPeriodGap, the waiting period is discarded.
-func (h *clientHistory) recordForeignHello(key [16]byte, ttl, now time.Duration) bool {
-	if now-h.sweptAt > WaitingPeriodGap {
-		h.sweptAt = now
-		maps.DeleteFunc(h.waitingPeriods, func(_ [16]byte, p waitingPeriod) bool { return now-p.last > WaitingPeriodGap })
-	}
-	p, ok := h.waitingPeriods[key]
-	if !ok && len(h.waitingPeriods) >= maxWaitingPeriods {
-		return false
-	}
-	if !ok || now-p.last > WaitingPeriodGap {
-		p = waitingPeriod{first: now}
-	}
-	p.last, p.hellos = now, p.hellos+1
-	h.waitingPeriods[key] = p
-	return p.hellos >= WaitingPeriodHellos && now-p.first >= ttl
-}
-
-// A waitingPeriod tracks how long a foreign client of an older release has kept reconnecting. The replica rejects the
-// client until the period is over, and then accepts it as a client of this cluster.
-type waitingPeriod struct {
-	first, last time.Duration
-	hellos      int
 }
 
 // rememberClientKeyLocked records a client's key, so that the client is recognized after the state machine has dropped
@@ -106,9 +67,9 @@ func (r *Replica) isForeign(cc *clientConn, cluster *protocol.ClusterRef, secret
 // checkHello rejects foreign clients, and fills in what a client needs to choose its cluster.
 func (r *Replica) checkHello(cc *clientConn, w *protocol.Welcome, capacityErr error) error {
 	h := &cc.hello
-	authorized, err := cc.checkAdmission(w, capacityErr) // an authorized client still gets an error if this node is not ready
-	if err == nil {
-		err = r.limitRemoteClient(cc, w)
+	err := cc.checkAdmission(w, capacityErr)
+	if err == nil && !cc.caller.Instance {
+		w.MaxTTL = r.cfg.MaxTTL
 	}
 	if err == nil {
 		err = r.checkQuorum()
@@ -121,23 +82,9 @@ func (r *Replica) checkHello(cc *clientConn, w *protocol.Welcome, capacityErr er
 	if w.Foreign = r.isForeign(cc, h.Cluster, h.Secret, h.Client != 0 /* returning */); !w.Foreign {
 		return err
 	}
-	if h.Attempt != 0 { // older releases do not send Attempt
-		// The client decides for itself whether to switch clusters, and then returns as a new client.
-		w.WouldAccept = err == nil
-		return cmp.Or(err, errForeignClient)
-	}
-	r.Mu.Lock()
-	waitedEnough := authorized && r.history.recordForeignHello(protocol.ClientKey(cc.caller.Name, h.Secret), min(h.TTL, limits.MaxClientTTL), r.Uptime())
-	r.Mu.Unlock()
-	if waitedEnough && err == nil {
-		return nil
-	}
-	// An older client switches to any cluster that it sees in a welcome, unless the welcome carries a rejection.
-	// Busy is the kind of rejection that reports a temporary condition.
-	if err = cmp.Or(err, errForeignClient); w.Rejection.Err() == nil {
-		w.Rejection = protocol.Rejection{Busy: err.Error()}
-	}
-	return err
+	// The client decides for itself whether to switch clusters, and then returns as a new client.
+	w.WouldAccept = err == nil
+	return cmp.Or(err, errForeignClient)
 }
 
 // chooseClientNumber returns the number to put in the Enroll command that registers the client, or 0 to let the state
@@ -169,7 +116,7 @@ func (r *Replica) confirmCluster(cc *clientConn, h *protocol.SlotHello) error {
 	cluster, secret := h.Cluster, h.Secret
 	h.Cluster, h.Secret = nil, nil // the slot's owner does not need these
 	switch {
-	case cluster == nil: // an older client names none, and a SlotOpen relies on its connection
+	case cluster == nil: // a SlotOpen relies on its connection
 		return nil
 	case r.isForeign(cc, cluster, secret, true /* returning */):
 		return errForeignClient

@@ -54,12 +54,17 @@ func ProbeOpenQueries(srv *Replica) (kept []protocol.Query) {
 	return kept
 }
 
-// ProbeOutboxBytes returns the bytes that are queued for all clients.
-func ProbeOutboxBytes(srv *Replica) (total int) {
+// ProbeLongestQueue returns the bytes in the longest outbox or queue of responses.
+func ProbeLongestQueue(srv *Replica) (longest int) {
 	srv.Mu.Lock()
 	defer srv.Mu.Unlock()
 	for _, cc := range srv.conns {
-		total += cc.outboxBytes
+		longest = max(longest, cc.outboxBytes)
+		if cc.reads != nil && cc.reads.flow != nil {
+			for _, queue := range cc.reads.flow.queues {
+				longest = max(longest, len(queue))
+			}
+		}
 	}
-	return total
+	return longest
 }

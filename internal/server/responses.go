@@ -21,7 +21,7 @@ type readState struct {
 	large     *semaphore.Weighted                          // see maxLargeQueries
 	lists     *semaphore.Weighted                          // held while a list is read, which may wait for a quorum
 	enqueuing [protocol.ResponseQueues]*semaphore.Weighted // held while a response waits for space
-	flow      *responseFlow                                // nil unless the client takes chunks; srv.Mu guards it
+	flow      *responseFlow                                // nil for a client in this process; srv.Mu guards it
 }
 
 func newReadState(cc *clientConn) *readState {
@@ -34,7 +34,7 @@ func newReadState(cc *clientConn) *readState {
 		r.enqueuing[i] = semaphore.NewWeighted(1)
 	}
 	isLocal := link.IsPipe(cc.stream) && (cc.caller.Replica || cc.caller.Instance) // any other pipe leads to a relay
-	if cc.hello.Revision >= 1 && !isLocal {
+	if !isLocal {
 		r.flow = newResponseFlow(cc.srv.ElectionTimeout / 20)
 		if _, isSlot := cc.srv.backend.(*Slot); isSlot {
 			r.flow.maxBaseline = cc.srv.ElectionTimeout / 5

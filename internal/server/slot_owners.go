@@ -48,8 +48,6 @@ func (r *Replica) announceOwners() {
 	}
 	frame := protocol.JSONFrame(protocol.FrameOwners, owners)
 	for _, cc := range r.conns {
-		if cc.hello.Revision >= 1 {
-			cc.enqueueLocked(outboxItem{frame: frame})
-		}
+		cc.enqueueLocked(outboxItem{frame: frame})
 	}
 }

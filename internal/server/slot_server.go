@@ -222,8 +222,7 @@ func (sl *Slot) checkHello(cc *clientConn, w *protocol.Welcome, capacityErr erro
 	if cc.hello.ResumeNonce != 0 {
 		return fmt.Errorf("%w: a client of a slot cannot be resumed", protocol.ErrMalformed)
 	}
-	_, err := cc.checkAdmission(w, capacityErr)
-	return err
+	return cc.checkAdmission(w, capacityErr)
 }
 
 // chooseClientNumber returns the client number (the client's ID) to put in the command that registers the client. It

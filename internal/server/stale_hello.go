@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -17,9 +16,6 @@ import (
 // sessions).
 
 var errStaleConnection = errors.New("quorumlock: client has abandoned this connection")
-
-// hangUpDelay is how long a replica waits to notice a connection close that directly follows the hello.
-const hangUpDelay = 10 * time.Millisecond
 
 // watchForHangUp reads the frame after the hello in the background, so that cc.ctx is canceled as soon as the client
 // hangs up.
@@ -58,10 +54,6 @@ func (cc *clientConn) receive() ([]byte, error) {
 // meanwhile, a higher one. Only a higher incarnation number can take over the sessions, so this attempt never
 // supersedes a later one.
 func (cc *clientConn) confirmHello() error {
-	if cc.hello.Attempt == 0 { // older clients do not support confirmation
-		cc.srv.Sleep(hangUpDelay, cc.ctx.Done())
-		return cc.ctx.Err()
-	}
 	if err := cc.stream.Send([]byte{protocol.FrameConfirmHello}); err != nil {
 		return err
 	}

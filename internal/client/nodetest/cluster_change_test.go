@@ -3,7 +3,6 @@ package client_test
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -16,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
@@ -256,9 +256,9 @@ func TestClientFollowsARestoredCluster(t *testing.T) {
 func TestClientThatFollowsLosesFastHolds(t *testing.T) {
 	simtest.RunWithAddressBook(t, "slots reached apart", func(t *testing.T, b *simtest.AddressBook) {
 		old, fresh := b.Cluster(nil), b.Cluster(nil)
-		slots := b.Links.NewRoute(1, 2, 3, 4, 5)
+		slots := simtest.NewLinks(old)
 		b.Lead(old[1])
-		c := b.Client(link.Route{DialSlot: slots.Dial, Dial: simtest.WithoutStreams(b.Way.Dial)})
+		c := b.Client(link.Route{DialSlot: slots.Dial})
 		h := b.Hold(c, "fast/job")
 		b.Lead(replicasOf(fresh)...)
 		simtest.Elapse(quorumlock.DefaultSessionTTL / 2)
@@ -304,57 +304,42 @@ func TestFirstLinkOfAClient(t *testing.T) {
 	})
 }
 
-// olderHello sends a hello as versions without cluster ids do, and returns the welcome.
-func olderHello(b *simtest.AddressBook, secret []byte, former uint64) (w protocol.Welcome) {
+// welcomeFor sends the hello of a new client after a change, and returns the welcome.
+func welcomeFor(b *simtest.AddressBook, secret []byte, change func(*protocol.Hello)) (w protocol.Welcome) {
 	s, err := b.Way.Dial(b.T.Context())
 	require.NoError(b.T, err)
 	defer s.Close()
-	require.NoError(b.T, s.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: secret, TTL: quorumlock.DefaultSessionTTL, Level: server.LevelForClusterID - 1, Client: former})))
+	hello := simtest.Hello(secret)
+	hello.TTL = quorumlock.DefaultSessionTTL
+	change(&hello)
+	require.NoError(b.T, s.Send(protocol.JSONFrame(protocol.FrameHello, hello)))
 	frame, err := s.Receive()
 	require.NoError(b.T, err)
 	require.NoError(b.T, protocol.ReadJSON(frame, &w))
 	return w
 }
 
-func TestStrangerOfAnOlderVersion(t *testing.T) {
-	// persist says hello once a second until it is not turned away, and returns after what time that was.
-	persist := func(b *simtest.AddressBook, secret []byte, former uint64) (protocol.Welcome, time.Duration) {
-		for begun := time.Now(); ; simtest.Elapse(time.Second) {
-			if w := olderHello(b, secret, former); (*protocol.Welcome).Err(&w) == nil || time.Since(begun) > time.Minute {
-				return w, time.Since(begun)
-			}
-		}
-	}
-	only := func(b *simtest.AddressBook) {
+func TestNumberOfAReturningClient(t *testing.T) {
+	fromAnotherCluster := func(b *simtest.AddressBook, former uint64) protocol.Welcome {
 		b.Lead(b.Cluster(nil)[1])
 		b.Way.SetReachable(1)
+		return welcomeFor(b, simtest.RandomSecret(), func(h *protocol.Hello) { h.MaxPreviousNumber = former })
 	}
-	simtest.RunWithAddressBook(t, "waits a TTL and gets a higher number", func(t *testing.T, b *simtest.AddressBook) {
-		only(b)
-		w, took := persist(b, simtest.RandomSecret(), sessions.FirstClient+7)
-		require.Equal(t, quorumlock.DefaultSessionTTL, took.Truncate(time.Second))
-		require.Equal(t, uint64(sessions.FirstClient+8), w.Client.Replica)
-	})
-	simtest.RunWithAddressBook(t, "is never let in if it comes seldom", func(t *testing.T, b *simtest.AddressBook) {
-		only(b)
-		secret := simtest.RandomSecret()
-		for range 2 * server.WaitingPeriodHellos {
-			w := olderHello(b, secret, sessions.FirstClient)
-			require.ErrorIs(t, (*protocol.Welcome).Err(&w), quorumlock.ErrBusy)
-			simtest.Elapse(2 * server.WaitingPeriodGap)
-		}
+	simtest.RunWithAddressBook(t, "is higher than in its former cluster", func(t *testing.T, b *simtest.AddressBook) {
+		require.Equal(t, uint64(sessions.FirstClient+8), fromAnotherCluster(b, sessions.FirstClient+7).Client.Replica)
 	})
 	simtest.RunWithAddressBook(t, "cannot use the numbers up", func(t *testing.T, b *simtest.AddressBook) {
-		only(b)
-		w, _ := persist(b, simtest.RandomSecret(), sessions.LastClient-1)
+		w := fromAnotherCluster(b, sessions.LastClient-1)
 		require.Contains(t, w.RejectReason, fmt.Sprint("former client number ", uint64(sessions.LastClient-1)))
 	})
-	simtest.RunWithAddressBook(t, "is none if it was only forgotten", func(t *testing.T, b *simtest.AddressBook) {
-		nodes, secret := b.Cluster(nil), simtest.RandomSecret()
-		b.Lead(nodes[1], nodes[2])
-		first := olderHello(b, secret, 0).Client.Replica
+	simtest.RunWithAddressBook(t, "without a cluster ID is given only by a cluster that has known it", func(t *testing.T, b *simtest.AddressBook) {
+		secret := simtest.RandomSecret()
+		b.Lead(replicasOf(b.Cluster(nil))...)
+		first := welcomeFor(b, secret, func(*protocol.Hello) {}).Client.Replica
 		simtest.Elapse(3 * quorumlock.DefaultSessionTTL)
-		require.Equal(t, first+1, olderHello(b, secret, first).Client.Replica)
+		returning := func(h *protocol.Hello) { h.Client = first }
+		require.True(t, welcomeFor(b, simtest.RandomSecret(), returning).Foreign)
+		require.Equal(t, first+1, welcomeFor(b, secret, returning).Client.Replica)
 	})
 }
 
@@ -366,7 +351,9 @@ func TestSlotIgnoresTheFormerNumber(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, s.Send(protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{})))
 		const former = 1 << 51
-		require.NoError(t, s.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: simtest.RandomSecret(), TTL: time.Minute, Level: wire.Version, Client: former})))
+		hello := simtest.Hello(simtest.RandomSecret())
+		hello.Client = former
+		require.NoError(t, s.Send(protocol.JSONFrame(protocol.FrameHello, hello)))
 		frame, err := s.Receive()
 		require.NoError(t, err)
 		var w protocol.Welcome
@@ -376,56 +363,43 @@ func TestSlotIgnoresTheFormerNumber(t *testing.T) {
 	})
 }
 
-// An olderReplica is a link to a replica that reads nothing of the client's cluster, and says nothing of its id.
+// An olderReplica is a link to a replica that names no revision.
 type olderReplica struct{ link.Stream }
 
-func (o olderReplica) Send(frame []byte) error {
-	if frame[0] == protocol.FrameHello || frame[0] == protocol.FrameSlot {
+func (o olderReplica) Receive() ([]byte, error) {
+	frame, err := o.Stream.Receive()
+	if err == nil && (frame[0] == protocol.FrameWelcome || frame[0] == protocol.FrameCluster) {
 		var fields map[string]json.RawMessage
-		err := protocol.ReadJSON(frame, &fields)
-		for _, unknown := range []string{"Home", "Link", "Former", "Client"} {
-			delete(fields, unknown)
-		}
-		return errors.Join(err, o.Stream.Send(protocol.JSONFrame(frame[0], fields)))
+		err = protocol.ReadJSON(frame, &fields)
+		delete(fields, "Revision")
+		frame = protocol.JSONFrame(frame[0], fields)
 	}
-	return o.Stream.Send(frame)
+	return frame, err
 }
 
-// The client tells clusters apart by itself if their replicas do not.
-func TestClientSkipsAnotherClusterOfAnOlderVersion(t *testing.T) {
-	for name, change := range map[string][2]func(*quorumlock.Options){
-		"by its id":   {nil, withoutID},
-		"by its name": {withoutID, func(o *quorumlock.Options) { withoutID(o); o.Cluster = "staging" }},
-	} {
-		simtest.RunWithAddressBook(t, name, func(t *testing.T, b *simtest.AddressBook) {
-			own, other := b.Cluster(change[0]), b.Cluster(change[1])
-			dial := func(addresses ...uint64) link.Dial {
-				var turn atomic.Int32
-				return func(ctx context.Context) (link.Stream, error) {
-					address := addresses[int(turn.Add(1)-1)%len(addresses)]
-					s, err := b.Links.NewRoute(address).Dial(ctx)
-					if address == 1 {
-						s = olderReplica{s}
-					}
-					return s, err
-				}
+func TestClientRefusesAnOlderReplica(t *testing.T) {
+	// toOlderBelow leads to the replicas in turn, of which those below an ID are older.
+	toOlderBelow := func(b *simtest.AddressBook, id uint64) link.Route {
+		b.Lead(replicasOf(b.Cluster(nil))...)
+		var dials atomic.Uint64
+		return link.Route{Dial: func(ctx context.Context) (link.Stream, error) {
+			address := (dials.Add(1)-1)%5 + 1
+			s, err := b.Links.NewRoute(address).Dial(ctx)
+			if err == nil && address < id {
+				s = olderReplica{s}
 			}
-			b.Lead(other[1], own[2], own[3])
-			inTurn, linked := dial(3, 1, 2), make(chan link.Stream, 1)
-			c := b.Client(link.Route{DialSlot: dial(1, 2), Dial: func(ctx context.Context) (link.Stream, error) {
-				s, err := inTurn(ctx)
-				select {
-				case linked <- s:
-				default:
-				}
-				return s, err
-			}})
-			h := b.Hold(c, "job")
-			(<-linked).Close()
-			b.RequireIn(c, own[1])
-			require.NoError(t, h.Validate(simtest.Soon(t)))
-		})
+			return s, err
+		}}
 	}
+	simtest.RunWithAddressBook(t, "and gives the upgrade step", func(t *testing.T, b *simtest.AddressBook) {
+		_, err := b.Connect(simtest.Soon(t), toOlderBelow(b, 6))
+		require.ErrorIs(t, err, quorumlock.ErrFormat)
+		require.ErrorContains(t, err, errs.UpgradeStep)
+	})
+	simtest.RunWithAddressBook(t, "and goes on to the next", func(t *testing.T, b *simtest.AddressBook) {
+		c := b.Client(toOlderBelow(b, 3))
+		b.Hold(c, "job")
+	})
 }
 
 // The new cluster has just responded, so a backoff would only prolong the outage.

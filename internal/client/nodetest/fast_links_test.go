@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
@@ -44,19 +43,17 @@ func makeBusy(t *testing.T, holds ...*quorumlock.Hold) {
 func TestConnectionsOfAFastClient(t *testing.T) {
 	for name, c := range map[string]struct {
 		addresses   []uint64
-		wrap        func(link.Dial) link.Dial
 		quiet, busy int32
 	}{
-		"one address":      {[]uint64{2}, nil, 1, 1},
-		"all addresses":    {[]uint64{1, 2, 3, 4, 5}, nil, 1, 5},
-		"an older replica": {[]uint64{1, 2, 3, 4, 5}, simtest.WithoutStreams, 1 + shard.Slots, 1 + shard.Slots},
+		"one address":   {[]uint64{2}, 1, 1},
+		"all addresses": {[]uint64{1, 2, 3, 4, 5}, 1, 5},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name == "one address" {
 				testenv.SkipSlow(t)
 			}
 			simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-				client := simtest.WatchClient(t, l, c.wrap, c.addresses...)
+				client := simtest.WatchClient(t, l, nil, c.addresses...)
 				defer client.Close()
 				holds := holdInEachSlot(t, client.Node)
 				require.Positive(t, simtest.LeastRemaining(holds, 2*quorumlock.DefaultSessionTTL))

@@ -26,7 +26,7 @@ import (
 var scriptedClient = sessions.ID{Replica: sessions.FirstClient + 1, Epoch: 1}
 
 func scriptedWelcome(change func(*protocol.Welcome)) []byte {
-	w := protocol.Welcome{Client: scriptedClient, Cluster: "fuzz", Replica: 1, Groups: 1, ElectionTimeout: time.Second}
+	w := protocol.Welcome{Client: scriptedClient, Cluster: "fuzz", Replica: 1, Groups: 1, ElectionTimeout: time.Second, Revision: protocol.Revision}
 	change(&w)
 	return protocol.JSONFrame(protocol.FrameWelcome, w)
 }

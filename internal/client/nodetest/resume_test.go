@@ -580,34 +580,3 @@ func TestFirstToReturnKeepsAnExpiredIdentity(t *testing.T) {
 		require.NoError(t, hold.Validate(simtest.Soon(t)))
 	})
 }
-
-// ofOldVersion is a client's end of a link to a replica that knows nothing of identities.
-type ofOldVersion struct{ link.Stream }
-
-func (o ofOldVersion) Send(frame []byte) error {
-	if frame[0] == protocol.FrameHello {
-		var h protocol.Hello
-		if err := protocol.ReadJSON(frame, &h); err != nil {
-			return err
-		}
-		h.ResumeNonce = 0
-		frame = protocol.JSONFrame(protocol.FrameHello, h)
-	}
-	return o.Stream.Send(frame)
-}
-
-// A replica of an older version would show the locks of the former process to the next one, and not say that somebody relies on them.
-func TestNobodyIsResumedThroughAnOldReplica(t *testing.T) {
-	inSimWithLineage(t, 1, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, x *lineage) {
-		short, cancel := context.WithTimeout(simtest.Soon(t), time.Second)
-		defer cancel()
-		n, err := x.over(short, func(ctx context.Context) (link.Stream, error) {
-			s, err := l.Way.Dial(ctx)
-			return ofOldVersion{s}, err
-		})
-		if err == nil {
-			err = n.Close()
-		}
-		require.ErrorIs(t, err, quorumlock.ErrFormat)
-	})
-}

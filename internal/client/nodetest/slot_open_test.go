@@ -66,19 +66,6 @@ func TestUnansweredOpen(t *testing.T) {
 	}
 }
 
-func TestOpenAtAnOwnerThatNeedsAHandshake(t *testing.T) {
-	withPeerTap(t, func(t *testing.T, l *simtest.Links, tap *peerTap, order []uint64) {
-		simtest.Acquired(t, l.Node(order[0]), simtest.NameInSlot(0, 1))
-		tap.refuseMux.Store(true)
-		c := simtest.WatchClient(t, l, nil, order[4])
-		defer c.Close()
-		began := time.Now()
-		h := simtest.Acquired(t, c.Node, simtest.NameInSlot(0, 0))
-		require.Less(t, time.Since(began), quorumlock.DefaultElectionTimeout/4)
-		require.Positive(t, simtest.LeastRemaining([]*quorumlock.Hold{h}, 4*quorumlock.DefaultElectionTimeout))
-	})
-}
-
 func TestDeniedOpenFailsOnlyItsCall(t *testing.T) {
 	withPeerTap(t, func(t *testing.T, l *simtest.Links, _ *peerTap, order []uint64) {
 		var denied atomic.Bool

@@ -1,7 +1,6 @@
 package client_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -22,7 +21,6 @@ import (
 // A peerTap counts and disturbs the fast tier's connections between replicas, at the dialing end.
 type peerTap struct {
 	frames, dials atomic.Int32
-	refuseMux     atomic.Bool // an owner then takes no SlotOpen, like one of an earlier release
 	refuseDials   atomic.Bool
 	stalledUntil  atomic.Int64 // in Unix nanoseconds; no frame is received earlier
 }
@@ -49,9 +47,6 @@ type tappedStream struct {
 }
 
 func (s tappedStream) Send(frame []byte) error {
-	if s.tap.refuseMux.Load() && bytes.HasPrefix(frame, []byte{protocol.FrameMux}) {
-		return errors.New("hung up")
-	}
 	s.tap.frames.Add(1)
 	return s.Stream.Send(frame)
 }

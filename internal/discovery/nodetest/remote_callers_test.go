@@ -14,8 +14,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -168,16 +166,6 @@ func TestLimitOnLockDelayAppliesThroughTheSessionOfAHold(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, second.Resumed(), 1)
 		requireLimited(second.Resumed()[0])
-	})
-}
-
-func TestInstancesRejectAClientOfAnEarlierRelease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var o quorumlock.Options
-		probe.Tune(&o, protocol.LevelForInstances-1, 0)
-		_, err := connect(testcluster.New(t, testcluster.Discover(1)).Up().Running()[0], o)
-		require.ErrorIs(t, err, quorumlock.ErrDenied)
-		require.ErrorContains(t, err, "upgrade the client")
 	})
 }
 

@@ -11,56 +11,43 @@ import (
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/queue"
 )
 
 // A client asks a slot for names of others, and for what no slot has. It is not listened to.
 func TestClientsKeepToTheirSlot(t *testing.T) {
-	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		ctx := simtest.Soon(t)
-		c, err := simtest.OpenClient(ctx, quorumlock.Options{}, simtest.WithoutStreams(l.Dial)) // so that l.Last leads to the slot
-		require.NoError(t, err)
-		defer c.Close()
-		h, err := c.Acquire(ctx, "fast/job")
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+		c := client()
+		h, err := c.Acquire(simtest.Soon(t), "fast/job")
 		require.NoError(t, err)
 		other := "fast/other"
 		for shard.SlotOf(other) == shard.SlotOf("fast/job") {
 			other += "s"
 		}
-		own, slot := h.Session().ID(), shard.SlotOf("fast/job")
+		toSlot := protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{Slot: shard.SlotOf("fast/job")})
 		for what, command := range map[string]wire.Command{
 			"a strict name":   {Op: wire.Acquire, Name: "job"},
 			"another slot":    {Op: wire.Acquire, Name: other},
 			"several names":   {Op: wire.AcquireWithOptions, Extras: &wire.Extras{Names: []string{"fast/job", "fast/job2"}}},
 			"a scheduled job": {Op: wire.ClaimTick, Name: "fast/job", Extras: &wire.Extras{CallID: 1}},
 		} {
-			command.Session, command.RequestSeq, command.Mode = own.Seq, 1000, uint8(queue.Exclusive)
-			require.NoError(t, h.Validate(ctx)) // over the last link
-			synctest.Wait()
-			var batch uint64
-			fast.ProbeSlotAt(probe.Parts(l.Nodes[simtest.SlotOwner(l.Nodes[1], slot)]).SlotOwner, slot).View(func(state lockfsm.View) {
-				batch = state.Registry().Process(own.Replica, own.Epoch).Batch + 1
-			})
-			l.Mu.Lock()
-			end := l.Last
-			l.Mu.Unlock()
-			require.NoError(t, end.Send(protocol.GroupFrame(protocol.FrameEntry, 0, wire.AppendEntry(nil, &wire.Entry{Replica: own.Replica, Epoch: own.Epoch, Batch: batch, Commands: []wire.Command{command}}))))
-			testenv.Eventually(t, "it needs another link after "+what, func() bool {
-				l.Mu.Lock()
-				defer l.Mu.Unlock()
-				return l.Last != end
-			})
+			command.Session, command.RequestSeq, command.Mode = simtest.ForgedOpen.Session, 1, uint8(queue.Exclusive)
+			f := simtest.Forge(l, t, toSlot)
+			f.Say(0, simtest.ForgedOpen)
+			f.Say(0, command)
+			saidAt := time.Now()
+			for _, err := f.Receive(); err == nil; _, err = f.Receive() {
+			}
+			require.Zero(t, time.Since(saidAt), "its link outlasts %s", what)
 		}
-		for info, err := range c.List(ctx, "") {
+		for info, err := range c.List(simtest.Soon(t), "") {
 			require.NoError(t, err)
 			require.Contains(t, []string{"fast/job", shard.SlotName(shard.SlotOf("fast/job"))}, info.Name)
 		}
-		require.NoError(t, h.Release(ctx))
+		require.NoError(t, h.Release(simtest.Soon(t)))
 	})
 }
 

@@ -385,7 +385,7 @@ func TestDeniedCallsDoNotSucceedWithTheNextLink(t *testing.T) {
 // A secret is worth nothing without the certificate that it was first shown with.
 func TestSecretNeedsItsCertificate(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		h := protocol.Hello{Secret: make([]byte, 32), TTL: quorumlock.DefaultSessionTTL, Level: protocol.LevelForClients}
+		h := simtest.Hello(make([]byte, 32))
 		enrol := func(replica uint64, name string) (sessions.ID, error) {
 			mine, theirs := link.Pipe()
 			ended := make(chan error)

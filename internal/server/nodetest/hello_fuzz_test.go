@@ -6,7 +6,6 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -24,7 +23,7 @@ import (
 func FuzzHellos(f *testing.F) {
 	secret := make([]byte, 32)
 	greeting := func(change func(*protocol.Hello)) []byte {
-		h := protocol.Hello{Secret: secret, TTL: time.Minute, Level: wire.Version, Attempt: 1}
+		h := simtest.Hello(secret)
 		change(&h)
 		return protocol.JSONFrame(protocol.FrameHello, h)
 	}

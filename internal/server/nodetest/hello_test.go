@@ -12,8 +12,8 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -83,19 +83,42 @@ func TestAbandonedHelloHasNoEffect(t *testing.T) {
 	}
 }
 
-// A client of an older version confirms nothing, so the replica looks whether it has hung up.
-func TestAbandonedHelloOfAnOlderVersion(t *testing.T) {
-	simtest.RunWithAddressBook(t, "hung up", func(t *testing.T, b *simtest.AddressBook) {
+func TestOlderClientIsRefused(t *testing.T) {
+	toSlot := protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{})
+	for name, first := range map[string][][]byte{"by a replica": nil, "by a slot": {toSlot}} {
+		simtest.RunWithAddressBook(t, name, func(t *testing.T, b *simtest.AddressBook) {
+			b.Lead(b.Cluster(nil)[1])
+			b.Way.SetReachable(1)
+			s, err := b.Way.Dial(t.Context())
+			require.NoError(t, err)
+			defer s.Close()
+			hello := simtest.Hello(simtest.RandomSecret())
+			hello.Revision = 0
+			for _, frame := range append(first, protocol.JSONFrame(protocol.FrameHello, hello)) {
+				require.NoError(t, s.Send(frame))
+			}
+			var w protocol.Welcome
+			(&simtest.Forger{T: t, Stream: s}).Next(protocol.FrameWelcome, &w)
+			require.Zero(t, w.Client)
+			require.False(t, w.WouldAccept, "it must not leave its cluster for this one")
+			require.ErrorIs(t, w.Err(), quorumlock.ErrBusy)
+			require.ErrorContains(t, w.Err(), errs.UpgradeStep)
+		})
+	}
+}
+
+// A client of release d59d7776 takes a replica that omits these fields for an older one.
+func TestWelcomeHasTheFlagsOfTheLastRelease(t *testing.T) {
+	simtest.RunWithAddressBook(t, "on a main link", func(t *testing.T, b *simtest.AddressBook) {
 		b.Lead(b.Cluster(nil)[1])
 		b.Way.SetReachable(1)
-		id := &link.Identity{Secret: simtest.RandomSecret()}
-		h := b.Hold(b.Client(link.Route{Identity: id}), "job")
 		s, err := b.Way.Dial(t.Context())
 		require.NoError(t, err)
-		require.NoError(t, s.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: id.Secret, TTL: quorumlock.DefaultSessionTTL, Level: server.LevelForClusterID - 1, ResumeNonce: 7})))
-		s.Close()
-		simtest.Elapse(time.Second)
-		require.NoError(t, h.Validate(simtest.Soon(t)))
+		defer s.Close()
+		require.NoError(t, s.Send(protocol.JSONFrame(protocol.FrameHello, simtest.Hello(simtest.RandomSecret()))))
+		var w map[string]any
+		(&simtest.Forger{T: t, Stream: s}).Next(protocol.FrameWelcome, &w)
+		require.Subset(t, w, map[string]any{"Revision": 1.0, "Streams": true})
 	})
 }
 

@@ -24,7 +24,7 @@ type stalledStream struct {
 }
 
 func (s stalledStream) Send(frame []byte) error {
-	if frame[0] == protocol.FrameResponse {
+	if frame[0] == protocol.FrameResponses {
 		<-s.resume
 	}
 	return s.Stream.Send(frame)
@@ -50,7 +50,7 @@ func TestResponsesToAnInstanceWaitForItsLink(t *testing.T) {
 		}
 		simtest.Elapse(100 * time.Millisecond)
 		synctest.Wait()
-		queued := server.ProbeOutboxBytes(probe.Parts(l.Nodes[1]).Server)
+		queued := server.ProbeLongestQueue(probe.Parts(l.Nodes[1]).Server)
 		close(stalled.resume)
 		require.Positive(t, queued)
 		require.Less(t, queued, 300<<10)

@@ -34,7 +34,7 @@ func (c *rawSlotClient) link() {
 	c.stream, err = c.b.Way.Dial(t.Context())
 	require.NoError(t, err)
 	require.NoError(t, c.stream.Send(protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{})))
-	require.NoError(t, c.stream.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: c.secret, TTL: time.Minute, Level: wire.Version})))
+	require.NoError(t, c.stream.Send(protocol.JSONFrame(protocol.FrameHello, simtest.Hello(c.secret))))
 	if c.id.IsZero() {
 		frame, err := c.stream.Receive()
 		require.NoError(t, err)

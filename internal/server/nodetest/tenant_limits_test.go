@@ -111,7 +111,7 @@ func TestClientWithoutTTL(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		stream, err := l.Dial(t.Context())
 		require.NoError(t, err)
-		require.NoError(t, stream.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: make([]byte, 32), TTL: time.Microsecond, Level: protocol.LevelForClients})))
+		require.NoError(t, stream.Send(protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: make([]byte, 32), TTL: time.Microsecond, Level: wire.Version, Revision: protocol.Revision})))
 		_, _ = stream.Receive()
 		stream.Close()
 		simtest.Elapse(2 * time.Minute)

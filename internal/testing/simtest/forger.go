@@ -1,6 +1,7 @@
 package simtest
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"fmt"
 	"math/rand/v2"
@@ -25,6 +26,8 @@ type Forger struct {
 	T *testing.T
 	link.Stream
 	Entry wire.Entry // the last one
+
+	responses [protocol.ResponseQueues][]byte // the bytes of chunks that Receive has not returned yet
 }
 
 // Forge begins a link, with some frames before the hello.
@@ -41,16 +44,43 @@ func ForgeInSlot(t *testing.T, from *quorumlock.Node, owner uint64, slot int) *F
 	return ForgeOver(t, s, protocol.JSONFrame(protocol.FrameSlot, protocol.SlotHello{Slot: slot}))
 }
 
+// Hello returns the first hello of a new client.
+func Hello(secret []byte) protocol.Hello {
+	return protocol.Hello{Secret: secret, TTL: time.Minute, Level: wire.Version, Attempt: 1, Revision: protocol.Revision}
+}
+
 // ForgeOver is Forge over a given stream.
 func ForgeOver(t *testing.T, s link.Stream, first ...[]byte) *Forger {
 	f, w := &Forger{T: t, Stream: s}, protocol.Welcome{}
-	for _, frame := range append(first, protocol.JSONFrame(protocol.FrameHello, protocol.Hello{Secret: RandomSecret(), TTL: time.Minute, Level: wire.Version})) {
+	for _, frame := range append(first, protocol.JSONFrame(protocol.FrameHello, Hello(RandomSecret()))) {
 		require.NoError(t, s.Send(frame))
 	}
 	f.Next(protocol.FrameWelcome, &w)
 	require.Empty(t, w.RejectReason)
 	f.Entry = wire.Entry{Replica: w.Client.Replica, Epoch: w.Client.Epoch}
 	return f
+}
+
+// Receive returns the next frame. It acknowledges the chunks of responses, and returns each response as a FrameResponse.
+func (f *Forger) Receive() ([]byte, error) {
+	for {
+		for i, unread := range f.responses {
+			if response, rest, isComplete := bytes.Cut(unread, []byte("\n")); isComplete {
+				f.responses[i] = rest
+				return append([]byte{protocol.FrameResponse}, response...), nil
+			}
+		}
+		frame, err := f.Stream.Receive()
+		if err != nil || frame[0] != protocol.FrameResponses {
+			return frame, err
+		}
+		chunk, err := protocol.ReadResponseChunk(frame)
+		require.NoError(f.T, err)
+		f.responses[chunk.Queue] = append(f.responses[chunk.Queue], chunk.Data...)
+		if chunk.WantAck {
+			_ = f.Send(protocol.ChunkAck) // after a failure, the next receive fails too
+		}
+	}
 }
 
 // Next reads the next frame of a kind.

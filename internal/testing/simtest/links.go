@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/protocol/mux"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -116,25 +119,44 @@ func (o Overheard) Receive() ([]byte, error) {
 	return frame, err
 }
 
-// WithoutStreams has replicas welcome a client as those of an older version do, whose links carry no links to slots.
+// WithoutStreams closes each link to a slot that a client opens within a connection, so that it dials one for each slot.
 func WithoutStreams(dial link.Dial) link.Dial {
 	return func(ctx context.Context) (link.Stream, error) {
 		s, err := dial(ctx)
 		if err != nil {
 			return nil, err
 		}
-		return withoutStreams{s}, nil
+		clientEnd, proxyEnd := link.Pipe()
+		streams := mux.New(mux.Config{
+			Send: proxyEnd.Send, Close: proxyEnd.Close, Accept: func(*mux.Stream) {}, MaxStreams: math.MaxInt, MaxUnread: math.MaxInt,
+			Go: func(f func()) bool { go f(); return true },
+		})
+		go func() {
+			defer streams.Close()
+			for frame, err := s.Receive(); err == nil && proxyEnd.Send(frame) == nil; {
+				frame, err = s.Receive()
+			}
+		}()
+		return withoutStreams{clientEnd, s, streams}, nil
 	}
 }
 
-type withoutStreams struct{ link.Stream }
+// withoutStreams reads from Stream, which has the frames of both the replica and streams.
+type withoutStreams struct {
+	link.Stream
+	replica link.Stream
+	streams *mux.Conn
+}
 
-func (s withoutStreams) Receive() ([]byte, error) {
-	frame, err := s.Stream.Receive()
-	var w protocol.Welcome
-	if err == nil && frame[0] == protocol.FrameWelcome && protocol.ReadJSON(frame, &w) == nil {
-		w.SupportsStreams = false
-		frame = protocol.JSONFrame(protocol.FrameWelcome, w)
+func (s withoutStreams) Send(frame []byte) error {
+	if !protocol.IsStreamsFrame(frame) {
+		return s.replica.Send(frame)
 	}
-	return frame, err
+	_, err := s.streams.Deliver(slices.Clone(frame))
+	return err
+}
+
+func (s withoutStreams) Close() {
+	s.replica.Close()
+	s.Stream.Close()
 }
