@@ -32,29 +32,12 @@ func (c *Conn) Sessions(ctx context.Context) ([]locktype.SessionInfo, error) {
 
 // Jobs implements protocol.Reader. It returns the jobs whose names start with prefix.
 func (c *Conn) Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, error) {
-	return Query[[]locktype.JobInfo](ctx, c, jobsQuery(ctx, prefix))
-}
-
-func jobsQuery(ctx context.Context, prefix string) protocol.Query {
-	return protocol.Query{Kind: protocol.QueryJobs, Prefix: prefix, OneJob: protocol.OneJobPreferred(ctx)}
+	return Query[[]locktype.JobInfo](ctx, c, protocol.Query{Kind: protocol.QueryJobs, Prefix: prefix, OneJob: protocol.OneJobPreferred(ctx)})
 }
 
 // Clients returns the clients that the cluster knows.
 func (c *Conn) Clients(ctx context.Context) ([]locktype.ClientInfo, error) {
 	return Query[[]locktype.ClientInfo](ctx, c, protocol.Query{Kind: protocol.QueryClients})
-}
-
-// JobRegisters is like Jobs, and also reports whether the replica left out JobInfo.Restored, as releases up to 6691710f do.
-func (c *Conn) JobRegisters(ctx context.Context, prefix string) (registers []locktype.JobInfo, mayBeRestored bool, err error) {
-	decoded, err := Query[[]struct {
-		locktype.JobInfo
-		Restored *bool
-	}](ctx, c, jobsQuery(ctx, prefix))
-	for _, d := range decoded {
-		d.JobInfo.Restored = d.Restored != nil && *d.Restored
-		registers, mayBeRestored = append(registers, d.JobInfo), d.Restored == nil
-	}
-	return registers, mayBeRestored, err
 }
 
 // Members returns the replicas of the cluster.
