@@ -45,7 +45,7 @@ func contextCalls(n *quorumlock.Node, name string, peer uint64) map[string][]any
 		"Session.Acquire": {name}, "Session.TryAcquire": {name}, "Session.AcquireAll": {names}, "Session.TryAcquireAll": {names},
 		"Session.Close": {},
 
-		"Hold.Context": {}, "Hold.Validate": {}, "Hold.Release": {}, "Hold.Downgrade": {}, "Hold.Upgrade": {},
+		"Hold.Context": {}, "Hold.Validate": {}, "Hold.Release": {}, "Hold.Downgrade": {},
 		"Hold.SetValue": {"value"}, "Hold.HandOver": {id},
 
 		"Admin.AddReplica": {9, address}, "Admin.RemoveReplica": {8}, "Admin.TransferLeadership": {peer},
@@ -53,10 +53,6 @@ func contextCalls(n *quorumlock.Node, name string, peer uint64) map[string][]any
 		"Admin.ForceRelease":   {name, token, audit}, "Admin.ForceClose": {id, audit}, "Admin.RequestYield": {name, audit},
 		"Admin.Resize": {name, 2}, "Admin.Members": {}, "Admin.CheckQuorum": {}, "Admin.ForgetJob": {job}, "Admin.Backup": {io.Discard},
 		"Admin.RaiseTokens": {audit},
-
-		"Node.AddReplica": {9, address}, "Node.RemoveReplica": {8}, "Node.TransferLeadership": {peer}, "Node.ReplaceReplica": {8, 9, address},
-		"Node.ForceRelease": {name, token, "ops", "test"}, "Node.ForceClose": {id, "ops", "test"}, "Node.RequestYield": {name, "ops", "test"},
-		"Node.Resize": {name, 2}, "Node.Members": {}, "Node.Quorum": {}, "Node.ForgetJob": {job}, "Node.Backup": {io.Discard},
 
 		"quorumlock.AllowStale": {quorumlock.AllowStale},
 
@@ -74,7 +70,7 @@ func contextCalls(n *quorumlock.Node, name string, peer uint64) map[string][]any
 
 var (
 	// localCalls need no peer, so they return at once.
-	localCalls = []string{"Node.Ready", "Hold.Context", "Hold.Upgrade", "Term.Context", "quorumlock.AllowStale"}
+	localCalls = []string{"Node.Ready", "Hold.Context", "Term.Context", "quorumlock.AllowStale"}
 	// finalCalls close the node.
 	finalCalls = []string{"Node.Shutdown", "Node.Detach"}
 )
