@@ -20,6 +20,12 @@ func ProbeOpenSlotClient(t *Tier, slot int) { <-t.startOpen(slot).done }
 // ProbeBreakSlotLink closes the present link of a node to a slot.
 func ProbeBreakSlotLink(t *Tier, slot int) { t.slotClients[slot].Load().Current().Close() }
 
+// ProbeAcquireSlot does what a replica does when a client asks it for a slot that has no owner.
+func ProbeAcquireSlot(t *ReplicaTier, slot int) error {
+	_, err := t.ensureOwned(slot, (*ownedSlot).acquireVacant)
+	return err
+}
+
 // A SlotProbe is a slot that a replica owns, or tries to.
 type SlotProbe struct{ o *ownedSlot }
 

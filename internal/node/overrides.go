@@ -18,10 +18,13 @@ type Overrides struct {
 	SchedulingDelay func() time.Duration // replaces the measured scheduling delay
 
 	MaxLevel        byte          // the highest feature level (log format version) that the node supports
+	FloorLevel      byte          // see proc.Config.FloorLevel
 	SnapshotEntries uint64        // the number of log entries between two snapshots
 	Grace           time.Duration // how long a new cluster grants no locks, in case it replaces one whose leases still run
 	TokenLag        time.Duration // see proc.Config.TokenLag
 	StoredID        uint64        // replaces the automatically assigned replica ID that the data directory stores
+
+	GateEntry func(level byte, entry []byte) []byte // see proc.Config.GateEntry
 
 	Discovery proc.DiscoveryTimes
 	Warned    Warned

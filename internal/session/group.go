@@ -86,10 +86,11 @@ func (g *Group) SetLeaderLocked(replica, term uint64) bool {
 // IsReady reports whether this process may send requests to the group.
 func (g *Group) IsReady() bool { return proc.IsClosed(g.ready) }
 
-// Boot proposes the entry that registers this incarnation, until it is applied or the node closes.
+// Boot proposes the entry that registers this incarnation, until it is applied or the node closes. The entry's version
+// raises the group to the floor level, so a process that is ready need not ask for any level up to that.
 func (g *Group) Boot(commands []wire.Command) {
 	_ = g.proposeUntilApplied(g.registered, g.manager.sending.nonBatchBackoff, g.manager.Load.batchPatience, func(attempt context.Context) {
-		g.manager.backend.Propose(attempt, g.Index, g.manager.encode(wire.OldestVersion, wire.Entry{Commands: commands}))
+		g.manager.backend.Propose(attempt, g.Index, g.manager.encode(g.manager.FloorLevel, wire.Entry{Commands: commands}))
 	})
 }
 

@@ -6,14 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
@@ -68,16 +66,7 @@ func (w *world) startClient(p *process, d dice) {
 		}
 		pause(w.ctx, d.upTo(w.Election))
 	}
-	if !w.refusedForLevel(err) {
-		w.surprise("%s cannot connect: %v", p.name, err)
-	}
-}
-
-// refusedForLevel reports whether err is the refusal that clients must get while a replica is too old for them.
-func (w *world) refusedForLevel(err error) bool {
-	tooOld := func(l *life) bool { return l.node.Status().MaxLevel < protocol.LevelForClients }
-	return errors.Is(err, quorumlock.ErrNoQuorum) && strings.Contains(err.Error(), "upgrade all replicas") &&
-		slices.ContainsFunc(w.living(kindReplica), tooOld)
+	w.surprise("%s cannot connect: %v", p.name, err)
 }
 
 func (w *world) newClient(p *process) *life {

@@ -100,8 +100,8 @@ func (w *world) startReplica(p *process) {
 	if w.has(electionTimeouts) && l.dice.chance(.5) { // as while all are changed in turn
 		o.ElectionTimeout /= 2
 	}
-	if w.has(upgrade) && p.lives == 1 && p.id <= uint64(w.Replicas) {
-		probe.Tune(&o, w.FirstLevel, 0)
+	if w.has(upgrade) {
+		w.chooseRelease(&o, l)
 	}
 	var err error
 	if l.node, err = w.platform.open(l, o); err != nil {

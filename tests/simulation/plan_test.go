@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
 // A feature is a kind of caller, call or fault that a seed turns on or off. A run with all of them would hide faults:
@@ -43,7 +44,7 @@ const (
 	electionTimeouts feature = "unequal election timeouts"
 	coldStart        feature = "cold start"
 	slowAuthorize    feature = "slow Authorize"
-	upgrade          feature = "upgrade" // replicas begin with the feature level of a release, and have the latest after a restart
+	upgrade          feature = "upgrade" // replicas begin as an earlier release; see chooseRelease
 	storm            feature = "storm"   // three times as many events
 )
 
@@ -117,7 +118,8 @@ type Plan struct {
 	Features      []feature
 	Replicas      int
 	Groups        int
-	FirstLevel    byte          // with upgrade, the feature level that the replicas support until they restart
+	FirstLevel    byte          // with upgrade, the feature level of the release that the replicas begin as
+	UpgradeAt     time.Duration // how long after the warm-up all replicas are stopped for the upgrade, or 0 if they are upgraded one by one
 	Election, TTL time.Duration // the longest election timeout, and the default TTL
 	WarmUp        time.Duration // callers and faults begin after it: the cluster has its feature level then
 	Prelude       time.Duration // before the run, for what earlier deployments leave behind
@@ -135,7 +137,7 @@ type Event struct {
 	Seed    uint64
 }
 
-// releasedLevels are the feature levels of the releases a7f6501, cee3eef, 0652077 and 6691710f. 21f55865 and afb84e41 have level 11 too.
+// releasedLevels are the feature levels of the releases a7f6501, cee3eef, 0652077 and 6691710f. The later ones have level 11 too.
 var releasedLevels = []byte{3, 8, 10, 11}
 
 // quotaHolds is the bound of every quota.
@@ -165,7 +167,12 @@ func (p *Plan) drawFeatures(d dice, odds []featureOdds) {
 		}
 	}
 	if p.has(upgrade) {
-		p.FirstLevel = pick(newDice(p.Seed, "upgrade"), releasedLevels...)
+		ownDice := newDice(p.Seed, "upgrade")
+		p.FirstLevel = pick(ownDice, releasedLevels...)
+		if p.beginsBelow(10) || p.beginsBelow(wire.FloorVersion) && ownDice.chance(.5) {
+			p.UpgradeAt = 2*p.TTL + ownDice.upTo(3*p.TTL)
+			p.without(changeMembers) // a replica that is being added would miss the upgrade
+		}
 		if p.beginsBelow(8) { // only replicas can lock until the upgrade
 			p.without(identities).needOne(d, replicaCallers)
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
@@ -68,6 +69,9 @@ func (k *worker) run() {
 		names, terms := []string{name}, k.drawTerms(k.dice, k.life.Kind, name)
 		if other := pick(k.dice, k.Names...); k.has(sets) && k.dice.chance(.4) && other != name && inSets(name) && inSets(other) {
 			names, terms.Set, terms.Linger, terms.Mode = append(names, other), true, 0, quorumlock.ModeExclusive
+		}
+		if k.beginsBelow(5) && !proc.IsClosed(k.upgraded) { // that release had no Linger
+			terms.Linger = 0
 		}
 		k.lock(names, terms, k.drawKeep(k.dice))
 		if k.has(naps) && k.life.Kind == kindClient && k.dice.chance(.5) {
@@ -155,9 +159,6 @@ func (k *worker) expect(err error) {
 	}
 	if errors.Is(err, quorumlock.ErrTakenOver) && k.mayBeTakenOver(k.life) {
 		usual = append(usual, quorumlock.ErrTakenOver)
-	}
-	if k.has(coldStart) || k.has(recreate) || k.has(restore) { // a new cluster has no fast tier until all replicas were heard
-		usual = append(usual, quorumlock.ErrFormat)
 	}
 	if k.has(changeMembers) {
 		usual = append(usual, quorumlock.ErrRemoved)

@@ -23,6 +23,7 @@ type world struct {
 	links *lab.Links
 
 	platform platform
+	upgraded chan struct{} // closed once all replicas were stopped for the upgrade at UpgradeAt
 
 	busy       sync.WaitGroup // events, and callers that begin new claims
 	background sync.WaitGroup // all other goroutines: they end with ctx, or with the nodes
@@ -106,7 +107,8 @@ func playOn(t *testing.T, newPlatform func(*world) platform, p *Plan) *History {
 	dir := t.TempDir()
 	synctest.Test(t, func(*testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
-		w := &world{Plan: p, dir: dir, start: time.Now().Add(p.Prelude - 1), ctx: ctx, history: h, addresses: make(map[uint64]*life)}
+		w := &world{Plan: p, dir: dir, start: time.Now().Add(p.Prelude - 1), ctx: ctx, history: h, addresses: make(map[uint64]*life),
+			upgraded: make(chan struct{})}
 		h.Start = w.start.UTC()
 		w.platform = newPlatform(w)
 		w.equipLinks()
@@ -149,6 +151,9 @@ func (w *world) populate() {
 		w.startAlien()
 	}
 	time.Sleep(w.WarmUp)
+	if w.upgradesTogether() {
+		w.busy.Go(w.upgradeTogether)
+	}
 	for _, caller := range []struct {
 		feature feature
 		kind    kind
@@ -158,6 +163,9 @@ func (w *world) populate() {
 			p.take()
 			w.busy.Go(func() {
 				defer p.give()
+				if w.beginsBelow(10) { // such a cluster has no ID, which a client needs
+					<-w.upgraded
+				}
 				w.startCaller(p, newDice(w.Seed, p.name))
 			})
 		}

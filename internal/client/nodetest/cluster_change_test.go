@@ -39,6 +39,7 @@ func withoutID(o *quorumlock.Options) { probe.Tune(o, 8, 0) }
 
 // lastWithoutID has replica 5 hold the feature level back.
 func lastWithoutID(o *quorumlock.Options) {
+	probe.Tune(o, wire.Version, 0) // without a floor
 	if o.ReplicaID == 5 {
 		withoutID(o)
 	}

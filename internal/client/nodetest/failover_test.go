@@ -210,6 +210,7 @@ func TestFastLockOutlivesIllReplicasInBetween(t *testing.T) {
 
 func TestCutOffReplicaSendsClientsAway(t *testing.T) {
 	inIllSim(t, 1, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func(...uint64) (*quorumlock.Node, *atomic.Int32)) {
+		simtest.Elapse(quorumlock.DefaultElectionTimeout) // a replica that has just started takes silent voters for ones that still start
 		c, _ := client(4, 5, 1)
 		s.Cut(4, 5)
 		simtest.Elapse(2 * quorumlock.DefaultElectionTimeout)

@@ -19,7 +19,10 @@ import (
 // because a leader may drop a forwarded proposal without any response.
 func (ls *State) Propose(ctx context.Context, group int, entry []byte) {
 	log := ls.logs.Log(group)
-	if log == nil {
+	if ls.GateEntry != nil {
+		entry = ls.GateEntry(ls.Groups[group].FeatureLevel(), entry)
+	}
+	if log == nil || entry == nil {
 		return
 	}
 	ctx, cancel := ls.Clock.WithTimeout(ctx, ls.ElectionTimeout/2)

@@ -69,7 +69,7 @@ func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
 		ro.local.GoWhenReady(list.reconcileLoop)
 	}
 	ro.local.GoWhenReady(func() { ro.memberLoop(wantsPromotion) })
-	ro.Goroutines.Go(ro.levelLoop)
+	ro.local.GoWhenReady(ro.levelLoop) // until then the level may be below the floor, which waits for no member
 	ro.Goroutines.Go(ro.resignOnUnsupportedLevelLoop)
 	ro.Goroutines.Go(ro.transferIfSlowLoop)
 }

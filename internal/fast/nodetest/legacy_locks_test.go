@@ -16,8 +16,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
+	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // An upgradeSim is a simulated cluster of four groups that begins at a feature level without the fast tier.
@@ -37,7 +37,7 @@ func inUpgradeSim(t *testing.T, level byte, test func(t *testing.T, x *upgradeSi
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 			defer cancel()
 			x := &upgradeSim{s, t, ctx, nodes}
-			x.awaitLevel(level)
+			simtest.AwaitFeatureLevel(t, nodes, level)
 			test(t, x)
 		})
 }
@@ -51,25 +51,27 @@ func (x *upgradeSim) strict(id uint64, name string, options ...quorumlock.Acquir
 	return h
 }
 
-func (x *upgradeSim) restart(level byte, ids ...uint64) {
+func (x *upgradeSim) restart(ids ...uint64) {
 	for _, id := range ids {
 		require.NoError(x.t, x.nodes[id].Close())
 		o := x.Options(id)
 		o.Groups = 4
-		probe.Tune(&o, level, 0)
 		x.nodes[id] = x.Open(x.t, o)
+	}
+	for _, id := range ids {
 		require.NoError(x.t, x.nodes[id].Ready(x.ctx))
 	}
 }
 
-func (x *upgradeSim) awaitLevel(level byte) {
-	testenv.Eventually(x.t, "the level rises", func() bool { return x.nodes[1].Status().Level == int(level) })
-	synctest.Wait()
-}
-
-func (x *upgradeSim) upgrade() {
-	x.restart(wire.Version, 1, 2, 3, 4, 5)
-	x.awaitLevel(wire.Version)
+// upgrade stops the replicas, or else all five, and starts them as this release.
+func (x *upgradeSim) upgrade(ids ...uint64) {
+	if ids == nil {
+		ids = x.IDs()
+	}
+	for _, id := range ids {
+		require.NoError(x.t, x.nodes[id].Close())
+	}
+	x.restart(ids...)
 }
 
 // foreignName returns a fast name whose strict lock is in another group than the lock of its slot.
@@ -96,14 +98,12 @@ func TestLegacyTokensKeepGrowing(t *testing.T) {
 	})
 }
 
-// The level rises once the last old replica is removed, which does not end its lease.
-func TestLegacyHolderOutlivesItsRemoval(t *testing.T) {
+// A replica that is cut off during the upgrade neither halts nor loses its lease.
+func TestLegacyHolderOutlivesTheUpgrade(t *testing.T) {
 	inUpgradeSim(t, 3, func(t *testing.T, x *upgradeSim) {
-		x.restart(wire.Version, 1, 2, 3, 4)
 		old := x.strict(5, x.foreignName())
 		x.Cut(5)
-		require.NoError(t, x.nodes[1].Admin().RemoveReplica(x.ctx, 5))
-		x.awaitLevel(wire.Version)
+		x.upgrade(1, 2, 3, 4)
 		_, err := x.nodes[1].TryAcquire(x.ctx, old.Name())
 		require.NoError(t, old.Err())
 		require.ErrorIs(t, err, quorumlock.ErrHeld)
@@ -130,7 +130,7 @@ func TestLegacyTermsAreKept(t *testing.T) {
 	} {
 		for fate, disturb := range map[string]func(x *upgradeSim, owner uint64){
 			"stays":      func(*upgradeSim, uint64) {},
-			"restarts":   func(x *upgradeSim, owner uint64) { x.restart(wire.Version, owner) },
+			"restarts":   func(x *upgradeSim, owner uint64) { x.restart(owner) },
 			"hands over": func(x *upgradeSim, owner uint64) { require.NoError(x.t, x.nodes[owner].Shutdown(x.ctx)) },
 		} {
 			t.Run(kind+", the owner "+fate, func(t *testing.T) {
@@ -156,17 +156,54 @@ func TestLegacyTermsAreKept(t *testing.T) {
 	}
 }
 
-// A replica that knows the fast tier but not wire.AdvanceTokens must not be halted by one that does.
-func TestLegacyTokensWaitForTheirLevel(t *testing.T) {
-	inUpgradeSim(t, fast.LevelForFastTier, func(t *testing.T, x *upgradeSim) {
-		x.restart(wire.Version, 1, 2, 3, 4)
-		for i := range 4 * shard.Slots {
-			_, err := x.nodes[5].TryAcquire(x.ctx, fmt.Sprint("fast/", i))
-			require.NoError(t, err)
-		}
-		synctest.Wait()
-		require.NoError(t, x.nodes[5].Status().Err)
+// A replica that has not replayed one group does not know its strict locks, so it must not serve a slot of another group.
+func TestSlotOwnerFirstBootsInEveryGroup(t *testing.T) {
+	inUpgradeSim(t, 3, func(t *testing.T, x *upgradeSim) {
+		old := x.strict(5, x.foreignName())
+		x.Cut(5)
+		x.upgrade(1, 2, 3, 4)
+		behind := x.All(4)[shard.GroupOf(old.Name(), 4)]
+		setPaused := func(paused bool) { behind.Alter(func() { behind.Replicas[1].Paused = paused }) }
+		require.NoError(t, x.nodes[1].Close())
+		setPaused(true)
+		o := x.Options(1)
+		o.Groups = 4
+		x.nodes[1] = x.Open(t, o)
+
+		acquired := make(chan error, 1)
+		go func() {
+			acquired <- fast.ProbeAcquireSlot(probe.Parts(x.nodes[1]).SlotOwner, shard.SlotOf(old.Name()))
+		}()
+		simtest.Elapse(quorumlock.DefaultElectionTimeout)
+		setPaused(false)
+		require.NoError(t, <-acquired)
+		_, err := x.nodes[2].TryAcquire(x.ctx, old.Name())
+		require.NoError(t, old.Err())
+		require.ErrorIs(t, err, quorumlock.ErrHeld)
 	})
+}
+
+func TestLegacyLockDelayOutlivesARestore(t *testing.T) {
+	for _, level := range []byte{3, 8, 10} {
+		inUpgradeSim(t, level, func(t *testing.T, x *upgradeSim) {
+			const delay = 40 * time.Second
+			old := x.strict(2, x.foreignName(), quorumlock.LockDelay(delay))
+			backup, info := simtest.BackupOf(t, x.nodes[1])
+			require.EqualValues(t, level, info.Level)
+
+			_, restored := simtest.OpenRestored(t, 2, backup, 4, simlog.Faults{})
+			defer simtest.CloseAll(t, restored)
+			require.NoError(t, restored[1].Ready(x.ctx))
+			require.Equal(t, wire.FloorVersion, restored[1].Status().Level)
+			ready := time.Now()
+			h, err := restored[1].Acquire(x.ctx, old.Name())
+			require.NoError(t, err)
+			require.Greater(t, time.Since(ready), delay-time.Second)
+			require.Greater(t, h.Token(), old.Token())
+			require.NotEmpty(t, restored[1].Status().ClusterID)
+			require.NotEqual(t, x.nodes[1].Status().ClusterID, restored[1].Status().ClusterID)
+		})
+	}
 }
 
 // tryStrict tries to acquire any name in the strict tier, as a version without the fast tier does.

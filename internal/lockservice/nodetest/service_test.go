@@ -10,7 +10,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -251,10 +251,10 @@ func TestHostedSessionThatNobodyWaitsForIsClosed(t *testing.T) {
 	})
 }
 
-// A new cluster is ready a moment before its feature level rises. The first call waits for that.
+// A new cluster has the lock service as soon as it is ready.
 func TestHostedSessionOfANewCluster(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		require.Less(t, nodes[1].Status().Level, protocol.LevelForClients)
+		require.Equal(t, wire.FloorVersion, nodes[1].Status().Level)
 		_, _, err := simtest.ServiceCaller(nodes[1], &link.Caller{MaxClients: 1000}).Open(simtest.Soon(t), "worker", 0)
 		require.NoError(t, err)
 	})

@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
@@ -17,6 +18,7 @@ import (
 // atLevel8 runs a test while replica 5 keeps the cluster at the level of release cee3eef, which has no numbered sessions.
 func atLevel8(t *testing.T, test func(s *simtest.Service, upgrade func())) {
 	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) {
+		probe.Tune(o, wire.Version, 0) // without a floor
 		if o.ReplicaID == 5 {
 			probe.Tune(o, 8, 0)
 		}

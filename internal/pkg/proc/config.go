@@ -18,6 +18,11 @@ type Config struct {
 	SessionTTL      time.Duration
 	ElectionTimeout time.Duration
 	MaxLevel        byte // the highest feature level (version of the log format) that this process supports
+	FloorLevel      byte // the feature level to which this process raises a group as it boots
+
+	// GateEntry is nil in production. It returns what a replica proposes in place of an entry to a group at a feature
+	// level, or nil for nothing. Tests use it to write the log of an earlier release.
+	GateEntry func(level byte, entry []byte) []byte
 
 	// TokenLag is subtracted from the wall clock before it is converted to a fencing token. It is zero in production.
 	TokenLag time.Duration

@@ -96,12 +96,14 @@ func TestNothingIsLeftOfCallsWithoutAMajority(t *testing.T) {
 				var log []wire.Command
 				s.AlterAll(func(s *simlog.Sim) {
 					s.Committed = func(entry []byte) {
-						var e wire.Entry
-						require.NoError(t, wire.DecodeEntry(entry, &e))
-						if e.Replica == 1 {
-							mu.Lock()
-							log = append(log, e.Commands...)
-							mu.Unlock()
+						for _, one := range wire.Unbundle(nil, entry) {
+							var e wire.Entry
+							require.NoError(t, wire.DecodeEntry(one, &e))
+							if e.Replica == 1 {
+								mu.Lock()
+								log = append(log, e.Commands...)
+								mu.Unlock()
+							}
 						}
 					}
 				})

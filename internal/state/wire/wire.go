@@ -37,11 +37,14 @@ const (
 	MaxTTL = 24 * time.Hour
 )
 
-// A cluster's feature level is the highest format version that its processes may write. A log entry raises the level
-// once all replicas support the new version.
+// A cluster's feature level is the highest format version that its processes may write. Above FloorVersion, a log
+// entry raises the level once all replicas support the new version.
 const (
 	// Version is the newest version that this package supports.
 	Version = 11
+	// FloorVersion is the version of every Boot entry, and so the lowest feature level of a group in which a process is
+	// ready. The last release must support it. See docs/design/storage.md, "Feature levels".
+	FloorVersion = 11
 	// BaseVersion is the feature level of a log before any entry raises it.
 	BaseVersion = 2
 	// OldestVersion is the first format version. Passing it to AppendEntryWithMinVersion lets the encoder use the

@@ -59,7 +59,7 @@ func TestHealth(t *testing.T) {
 		for id, log := range logs {
 			testenv.Eventually(t, "it is ready", func() bool { return log.Has("msg=ready") })
 			// A busy machine may need several elections, and start one replica late.
-			require.LessOrEqual(t, log.Count()-log.Count("msg=leader")-log.Count("the feature level waits"), 7, "replica %d: %s", id, log)
+			require.LessOrEqual(t, log.Count()-log.Count("msg=leader"), 7, "replica %d: %s", id, log)
 		}
 		h, err := c.Replica(c.FollowerIDs()[0]).Acquire(simtest.Soon(t), "held")
 		require.NoError(t, err)

@@ -60,7 +60,7 @@ func TestProcessesUpgrade(t *testing.T) {
 	for id := uint64(1); id <= 5; id++ {
 		changeHands()
 		require.Equal(t, []int{3, 3, 3, 3, 3}, levels(), "replica %d is of the old version", id)
-		restart(id, 0)
+		restart(id, wire.Version) // without a floor, which would halt the others
 		ps.ready(id)
 		speak[id-1] = int(wire.Version)
 		shown(speak...)

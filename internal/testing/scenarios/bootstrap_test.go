@@ -1,7 +1,6 @@
 package scenarios
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -15,7 +14,6 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
-	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -147,25 +145,5 @@ func TestAReplicaThatLagsBootstrapsNothing(t *testing.T) {
 		s.Heal()
 		require.NoError(t, nodes[5].Ready(simtest.Soon(t)))
 		require.NoError(t, nodes[5].Status().Err)
-	})
-}
-
-// An initial member of the first release understands the bootstrap entry.
-func TestAnOlderInitialMemberIsNotStopped(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := simtest.NewLog(3, 3)
-		nodes := make(map[uint64]*quorumlock.Node)
-		defer simtest.CloseAll(t, nodes)
-		for id := uint64(1); id <= 3; id++ {
-			o := s.Options(id)
-			if id == 1 {
-				probe.Tune(&o, 3, 0)
-			}
-			nodes[id] = s.Open(t, o)
-		}
-		for id, n := range nodes {
-			require.NoError(t, n.Ready(simtest.Soon(t)), "replica %d", id)
-			require.NoError(t, n.Do(simtest.Soon(t), "job", func(context.Context, fencing.Token) error { return nil }))
-		}
 	})
 }

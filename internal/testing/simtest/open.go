@@ -151,7 +151,7 @@ func RunWithQuotas(t *testing.T, quotas []quorumlock.Quota, test func(t *testing
 }
 
 // RunAtFirstLevel runs five nodes that have the feature level of the first release over a simulated log. open
-// starts a replica anew, as one that speaks a level.
+// starts a replica anew: as a release without a floor that supports a level, or with 0 as this release.
 func RunAtFirstLevel(t *testing.T, test func(t *testing.T, s *Sim, nodes map[uint64]*quorumlock.Node, open func(id uint64, level byte) *quorumlock.Node)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := NewLog(1, 5)

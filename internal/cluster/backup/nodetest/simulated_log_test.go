@@ -406,7 +406,9 @@ func TestRestoreGoesOnAfterRestarts(t *testing.T) {
 		first := make(chan struct{}) // closed with the first of two parts
 		s.Alter(func() {
 			s.Committed = func(entry []byte) {
-				if wire.VersionOf(entry) == 3 && !testenv.IsClosed(first) {
+				var e wire.Entry
+				isPart := wire.DecodeEntry(entry, &e) == nil && len(e.Commands) > 0 && e.Commands[0].Op == wire.Restore
+				if isPart && !testenv.IsClosed(first) {
 					close(first)
 					s.Faults.Delay = time.Second // and the second one takes its time
 				}

@@ -293,6 +293,7 @@ func TestNoPairsAtTheFormerLevel(t *testing.T) {
 	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Members(3), simtest.Brisk, func(o *quorumlock.Options) {
+			probe.Tune(o, wire.Version, 0) // without a floor
 			if o.ReplicaID == 3 {
 				probe.Tune(o, members.LevelForDiskBindings-1, 0)
 			}
@@ -303,6 +304,7 @@ func TestNoPairsAtTheFormerLevel(t *testing.T) {
 		addr := c.NewAddress()
 		require.NoError(t, c.Replica(1).Admin().AddReplica(ctx, 5, addr))
 		o := twin(c, c.NewDir(), addr)
+		probe.Tune(&o, wire.Version, 0)
 		a := start(c, o)
 		votes(c, a, 5)
 		require.Empty(t, simtest.PairedIn(a))
