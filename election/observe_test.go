@@ -76,7 +76,7 @@ func TestObserveFollowsAResumedLeader(t *testing.T) {
 
 // A lingering lock that was acquired again from memory ends under a larger token than that of its grant.
 func TestObserveFollowsALingeringLock(t *testing.T) {
-	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		agrees := observing(t, nodes[2])
 		for range 3 {
 			require.NoError(t, simtest.Acquired(t, nodes[1], "lead", quorumlock.Linger(time.Second)).Release(simtest.Soon(t)))

@@ -13,21 +13,6 @@ import (
 // slot. The other replicas are clients of the slot. Such a client is bound to the current incarnation (run) of its
 // replica, so that the owner can expire the client as soon as that replica restarts.
 
-// levelForClientBindings is the lowest feature level (log format version) that supports the wire.BindClient command.
-const levelForClientBindings = 10
-
-// OnLevelLocked is called when the cluster's feature level changes. Once it reaches levelForClientBindings, the method
-// binds the slot clients to this incarnation, unless the replica has stopped. The clients cannot check the level
-// themselves, since they must not take the state machine's mutex. The caller must hold that mutex and rt.replica.Mu.
-func (rt *ReplicaTier) OnLevelLocked(level byte) {
-	if level < levelForClientBindings || rt.clientBindingEnabled.Swap(true) || rt.replica.ErrLocked() != nil {
-		return
-	}
-	for c := range rt.activeClients { // these clients were opened below levelForClientBindings
-		rt.replica.Goroutines.Go(c.Manager.Bind)
-	}
-}
-
 // restartedClients returns an expiry for each client of a slot whose replica has restarted since the client was bound.
 // This is safe because only one process at a time can open a data directory: the earlier process has exited and uses no
 // lock. slotTable is the in-memory lock table of that one slot. The log of raftGroup records the restarts.

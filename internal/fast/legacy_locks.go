@@ -9,39 +9,20 @@ import (
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
-	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// legacyLocks protects strict (Raft-replicated) locks on names under shard.FastPrefix, which were ordinary names until
-// the cluster reached the feature level (log format version) LevelForFastTier. A slot (a partition of the fast tier)
-// must not grant such a name until its strict lock has ended, and must then use higher fencing tokens. See
-// docs/design/fast-tier.md, "Names from before the tier".
+// legacyLocks protects strict (Raft-replicated) locks on names under shard.FastPrefix, which were ordinary names below
+// feature level 8. A slot (a partition of the fast tier) must not grant such a name until its strict lock has ended, and
+// must then use higher fencing tokens. See docs/design/fast-tier.md, "Names from before the tier".
+//
+// A replica knows all such locks once it is ready. It has then applied its Boot entry in every group, and a release that
+// grants such locks halts at that entry.
 type legacyLocks struct {
 	replica *local.Replica
-	sealed  atomic.Bool // seal has succeeded, so this replica knows every strict lock on a fast name that may be in use
 	drained atomic.Bool // none of those strict locks remains
-}
-
-// seal ensures that no more strict locks on fast names take effect. In every Raft group, it commits and applies an
-// entry that changes nothing but requires LevelForFastTier. A replica of an older release stops applying the log at
-// that entry, so its callers never learn of a later strict grant.
-func (l *legacyLocks) seal(ctx context.Context) error {
-	if l.sealed.Load() {
-		return nil
-	}
-	err := proc.Parallel(l.replica.Groups, func(g *local.Group) error {
-		const nameInErrors = shard.FastPrefix
-		reserveNoTokens := wire.Command{Op: wire.ReserveTokens, Extras: &wire.Extras{}}
-		_, err := g.CallWithReply(ctx, nameInErrors, reserveNoTokens)
-		return err
-	})
-	if err == nil {
-		l.sealed.Store(true)
-	}
-	return err
 }
 
 // initialSnapshot returns the snapshot of the lock table with which a slot starts if no previous owner hands a table
@@ -49,7 +30,7 @@ func (l *legacyLocks) seal(ctx context.Context) error {
 // strict tier. The snapshot is nil if there is no such name. Tokens that the slot reserves afterwards exceed those of
 // every group.
 func (l *legacyLocks) initialSnapshot(ctx context.Context, slot int) (io.Reader, error) {
-	if err := l.seal(ctx); err != nil {
+	if err := l.replica.Manager.Ready(ctx); err != nil {
 		return nil, err
 	}
 	names, err := l.namesInUse(ctx, slot)
@@ -72,7 +53,7 @@ func (l *legacyLocks) initialSnapshot(ctx context.Context, slot int) (io.Reader,
 // prepareHandover is the counterpart of initialSnapshot for a slot that is received in a handover. The received table
 // already has the lock delays.
 func (l *legacyLocks) prepareHandover(ctx context.Context, slot int) error {
-	if err := l.seal(ctx); err != nil {
+	if err := l.replica.Manager.Ready(ctx); err != nil {
 		return err
 	}
 	return l.advanceTokens(ctx, slot, 0 /* margin */)
@@ -93,9 +74,6 @@ func (l *legacyLocks) namesInUse(ctx context.Context, slot int) ([]string, error
 // advanceTokens raises the token counter from which a slot reserves to at least margin above every group's counter. A
 // replica owns a slot by holding the strict lock shard.SlotName(slot), and reserves tokens in that lock's group.
 func (l *legacyLocks) advanceTokens(ctx context.Context, slot int, margin fencing.Token) error {
-	if l.replica.Groups[0].FeatureLevel() < wire.LevelForAdvanceTokens { // an older replica would halt at an AdvanceTokens entry
-		return nil
-	}
 	var floor, current fencing.Token
 	ownershipGroup := l.replica.GroupOf(shard.SlotName(slot))
 	for _, g := range l.replica.Groups {

@@ -37,16 +37,15 @@ import (
 // owner.
 type ReplicaTier struct {
 	*Tier
-	replica              *local.Replica // state of the strict tier
-	monitor              *members.Monitor
-	self                 sessions.ID                    // this incarnation (run) of the replica; see SetIncarnation
-	rotations            [shard.Slots]candidateRotation // by slot
-	numOwned             atomic.Int32                   // number of slots that this replica owns
-	rebalancing          atomic.Bool                    // a rebalancing handover is in progress
-	clientBindingEnabled atomic.Bool                    // the feature level allows tying this process's slot clients to its current run, so that a restart expires them
-	legacyStrictLocks    legacyLocks                    // strict locks on fast names, taken before the cluster had a fast tier
-	muxPool              muxPool
-	likelyOwnersCache    atomic.Pointer[likelyOwners]
+	replica           *local.Replica // state of the strict tier
+	monitor           *members.Monitor
+	self              sessions.ID                    // this incarnation (run) of the replica; see SetIncarnation
+	rotations         [shard.Slots]candidateRotation // by slot
+	numOwned          atomic.Int32                   // number of slots that this replica owns
+	rebalancing       atomic.Bool                    // a rebalancing handover is in progress
+	legacyStrictLocks legacyLocks                    // strict locks on fast names, taken before the cluster had a fast tier
+	muxPool           muxPool
+	likelyOwnersCache atomic.Pointer[likelyOwners]
 
 	mu    sync.Mutex // guards owned; acquired before replica.Mu
 	owned [shard.Slots]*ownedSlot
@@ -59,7 +58,7 @@ func NewReplicaTier(replica *local.Replica, mon *members.Monitor) *ReplicaTier {
 	rt.Tier = NewTier(replica.Manager, replica, func(slot int) client.SlotRoute {
 		return client.SlotRoute{Dial: rt.Dial(protocol.SlotHello{Slot: slot})}
 	})
-	rt.replicaIncarnation = func() (sessions.ID, bool) { return rt.self, rt.clientBindingEnabled.Load() }
+	rt.replicaIncarnation = func() (sessions.ID, bool) { return rt.self, true }
 	return rt
 }
 

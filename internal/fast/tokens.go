@@ -79,20 +79,11 @@ func blockSize(needed, now fencing.Token) fencing.Token {
 func (o *ownedSlot) reserve(ctx context.Context, ceiling fencing.Token) error {
 	name := shard.SlotName(o.slot)
 	g := o.tier.replica.GroupOf(name)
-	for {
-		var counter fencing.Token
-		if g.Machine.View(func(state lockfsm.View) { counter = state.Token() }); counter >= ceiling {
-			return nil
-		}
-		c := wire.Command{Op: wire.AdvanceTokens, Extras: &wire.Extras{Token: ceiling}}
-		if g.FeatureLevel() < wire.LevelForAdvanceTokens { // some replica supports only the older command, which adds to the counter
-			increment := uint64(min(ceiling-counter, wire.MaxReserve))
-			c = wire.Command{Op: wire.ReserveTokens, Extras: &wire.Extras{Total: increment}}
-		}
-		if _, err := g.CallWithReply(ctx, name, c); err != nil {
-			return err
-		}
+	var counter fencing.Token
+	if g.Machine.View(func(state lockfsm.View) { counter = state.Token() }); counter >= ceiling {
+		return nil
 	}
+	return g.Call(ctx, name, wire.Command{Op: wire.AdvanceTokens, Extras: &wire.Extras{Token: ceiling}})
 }
 
 // reserveInitialTokens reserves a new owner's first tokens.

@@ -14,7 +14,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/server/tenant"
 	"github.com/quorumlock/quorumlock/internal/session"
-	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 )
@@ -34,7 +33,6 @@ func NewReplica(ls *local.State, tenants *tenant.Registry, reader protocol.Reade
 	r := &Replica{reader: reader, slots: slots}
 	r.service = newService(ls, tenants, r)
 	r.maxTTL = maxTTL
-	r.numberedLevel = lockfsm.LevelForNumberedRequests
 	return r
 }
 

@@ -24,10 +24,6 @@ type service struct {
 	maxTTL      time.Duration  // 0 if only the usual limit applies
 	warnLimiter rate.Sometimes // rate-limits warnings about callers
 
-	// numberedLevel is the feature level that a numbered session needs. It is 0 in a slot: the session exists in the strict
-	// tier, which proves that the cluster has the level, and the entry that opens its proxy raises the slot's own.
-	numberedLevel byte
-
 	// tracked holds the sessions served here. The state machine keeps a separate client record for each session, and
 	// that record's ID is the map key. Env.Mu guards the map.
 	tracked map[uint64]*trackedSession

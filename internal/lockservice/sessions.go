@@ -17,7 +17,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
-	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/machine"
@@ -112,10 +111,6 @@ var errOpenDelayed = fmt.Errorf("%w: opening the session took too long: retry", 
 
 // openSession opens a session in one group, under a new client number if c has none.
 func (g *serviceGroup) openSession(ctx context.Context, c wire.Command) error {
-	numbered := c.Op == wire.OpenNumberedServiceSession
-	if err := g.awaitSessionSupport(ctx, numbered); err != nil {
-		return err
-	}
 	if c.Replica != 0 {
 		_, err := g.propose(ctx, c)
 		return err
@@ -174,22 +169,6 @@ func (h handler) trackSession(s serviceSession, hasReservation bool) (u *tracked
 	return u
 }
 
-// awaitSessionSupport returns an error if the group is below the feature level that the kind of session needs. It first
-// catches up, and waits for the level if the process has only just started.
-func (g *serviceGroup) awaitSessionSupport(ctx context.Context, numbered bool) error {
-	level, feature := byte(protocol.LevelForClients), "lock-service sessions"
-	if numbered {
-		level, feature = g.srv.numberedLevel, "numbered sessions"
-	}
-	if g.FeatureLevel() >= level {
-		return nil
-	}
-	if err := g.ReadBarrier(ctx); err != nil {
-		return err
-	}
-	return g.AwaitLevel(ctx, level, feature)
-}
-
 // sessionKey returns the key that identifies a session in the state machine. The key differs from that of a Go client
 // with the same secret, and differs between callers. The hashed text is part of the stored format.
 func (h handler) sessionKey(secret string) [16]byte {
@@ -236,9 +215,6 @@ func (h handler) findSession(ctx context.Context, secret string) (s serviceSessi
 		return s, check.Invalid("session_id", `""`, "must be that of an open session")
 	}
 	g := h.srv.groups[0]
-	if err := g.awaitSessionSupport(ctx, false /* numbered */); err != nil {
-		return s, err
-	}
 	for attempt := range 2 {
 		if attempt == 1 {
 			if err := g.ReadBarrier(ctx); err != nil {

@@ -9,7 +9,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
-	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
@@ -70,9 +69,7 @@ func (ac *acquireCall) acquireByName(ctx context.Context, holdsOnly bool) (link.
 			ctx, cancel = ac.srv.Clock.WithTimeout(context.WithoutCancel(ctx), ac.session.ttl)
 			defer cancel()
 		}
-		if ac.group.FeatureLevel() >= lockfsm.LevelForNumberedRequests { // a log of a lower level has no such command
-			op = wire.Rejoin
-		}
+		op = wire.Rejoin
 	} else if err := ac.reserveQuota(); err != nil {
 		return link.Grant{}, ac.request.RejectionError(err)
 	}

@@ -145,9 +145,8 @@ func awaitSignal(ctx context.Context, c chan struct{}) (received bool) {
 // sendInline, which must run without m.Mu.
 func (m *Manager) enqueueRequest(s *Session, r AcquireArgs, wait bool) (h *Hold, wake chan struct{}, unsent wire.Entry, err error) {
 	g := m.GroupOf(r.Name)
-	if r.Options.Linger > 0 && (g.FeatureLevel() < LevelForLockCache || m.resumable) {
-		// An older replica would halt on an AcquireCached command. A resumable client, whose next run takes over its
-		// sessions, must find exactly the locks that it held.
+	if r.Options.Linger > 0 && m.resumable {
+		// A resumable client, whose next run takes over its sessions, must find exactly the locks that it held.
 		r.Options.Linger = 0
 	}
 	if r.Options.Linger > 0 && !m.tokenPacer.mayCacheLocks() {

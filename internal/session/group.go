@@ -8,7 +8,6 @@ import (
 
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
-	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/pipeline"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
@@ -27,7 +26,6 @@ type Group struct {
 	manager          *Manager
 	registered       chan struct{} // closed once the Boot entry of this incarnation (run of the process) is applied
 	ready            chan struct{} // closed once this process may send requests
-	readyAt          time.Duration // the manager's uptime when ready was closed; read it only after that
 	nextEarlyRenewal atomic.Int64  // the uptime before which RenewEarly does nothing
 
 	// Manager.Mu guards the fields below. It is acquired after the state machine's lock.
@@ -41,7 +39,6 @@ type Group struct {
 	lastBatchSize          int                      // number of commands in the latest batch
 	senders                int                      // number of sender goroutines assigned to the group
 	window                 pipeline.Window          // admits further batches on a long path
-	bundles                bool                     // batches are retransmitted in bundles; see encodeAttempt
 	inline                 inlineBatch              // the batch that was sent on a caller's goroutine instead of a sender goroutine
 	renewals               renewalTracker
 	pendingRenewal         <-chan struct{} // closed when the renewal in flight is acknowledged; nil if there is none
@@ -127,41 +124,6 @@ func (g *Group) FeatureLevel() (level byte) {
 	return level
 }
 
-// AwaitLevel returns an error if the group is below level need, which the named feature requires. A new cluster reaches
-// its level soon, so AwaitLevel waits instead while the process is starting.
-func (g *Group) AwaitLevel(ctx context.Context, need byte, feature string) error {
-	m := g.manager
-	if err := m.awaitStart(ctx); err != nil {
-		return err
-	}
-	for {
-		// A client learns the level as it becomes ready, so a level that was read before that would be stale.
-		hasStarted, ready := g.hasStarted(), g.ready
-		if g.IsReady() {
-			ready = nil
-		}
-		switch level := g.FeatureLevel(); {
-		case level >= need:
-			return nil
-		case m.Err() != nil:
-			return m.Err()
-		case ctx.Err() != nil:
-			return m.NoResponseError(ctx.Err())
-		case hasStarted:
-			return fmt.Errorf("%w: the cluster has feature level %d, and %s need %d: upgrade all replicas, and start those that are down",
-				errs.ErrFormat, level, feature, need)
-		}
-		m.Sleep(m.ElectionTimeout/10, ctx.Done(), ready)
-	}
-}
-
-// hasStarted reports whether a new cluster has had time to raise its feature level. Its replicas may start some time
-// apart, and its leader checks the level only once per election timeout, however late the group became ready.
-func (g *Group) hasStarted() bool {
-	m := g.manager
-	return m.IsReady() && m.Uptime() > max(2*limits.MinTTLElectionTimeouts*m.ElectionTimeout, g.readyAt+3*m.ElectionTimeout)
-}
-
 // Barrier waits until the local replica, or the replica that a client is connected to, has applied everything that was
 // committed in the group before the call.
 func (g *Group) Barrier(ctx context.Context) error { return g.manager.backend.Barrier(ctx, g.Index) }
@@ -187,7 +149,6 @@ func (g *Group) markRegisteredLocked() {
 // applied, and any backup is fully restored.
 func (g *Group) maybeMarkReadyLocked() {
 	if proc.IsClosed(g.registered) && !proc.IsClosed(g.ready) && len(g.proposer.inFlight) == 0 && !g.RestoringLocked() {
-		g.readyAt = g.manager.Uptime()
 		close(g.ready)
 		g.maybeStartSenderLocked()
 		if f := g.manager.cfg.OnReady; f != nil && g.manager.IsReady() {

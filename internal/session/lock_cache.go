@@ -22,8 +22,6 @@ const (
 	maxEvictionScan = 64
 	// cacheBuckets is the number of hash buckets in a lockCache.
 	cacheBuckets = 1 << 13
-	// LevelForLockCache is the lowest feature level (version of the log format) that supports the Linger option.
-	LevelForLockCache = 5
 	// minLinger is the smallest valid Linger option.
 	minLinger = 50 * time.Millisecond
 	// MinTokenInterval and tokenBurst limit the rate at which one cached lock consumes fencing tokens, since tokens

@@ -244,13 +244,6 @@ func (m *SlotManager) beforeSessionOpenLocked(g *Group) {
 	}
 }
 
-// Bind tells the owner which replica hosts this client, for the sessions that are open already.
-func (m *SlotManager) Bind() {
-	m.Mu.Lock()
-	defer m.Mu.Unlock()
-	m.beforeSessionOpenLocked(m.group) // sends the same BindClient command
-}
-
 // Retire takes an idle manager out of use: it ends all sessions and refuses new ones. It reports whether it did. It
 // does nothing if there is a lock request or another call, or if busy, which is called with Manager.Mu held, returns true.
 func (m *SlotManager) Retire(busy func() bool) bool {

@@ -19,7 +19,7 @@ func (g *Group) encodeAttempt(b *batch) []byte {
 	m.Mu.Lock()
 	var entries []wire.Entry
 	switch inFlight := g.proposer.inFlight; {
-	case !b.attempted || !g.bundles:
+	case !b.attempted || !m.sending.mayBundle:
 		e := g.entryLocked(b)
 		m.Mu.Unlock()
 		return wire.AppendEntry(nil, &e)
@@ -42,17 +42,11 @@ func (g *Group) encodeAttempt(b *batch) []byte {
 	return wire.AppendBundle(nil, encoded)
 }
 
-// samplePath keeps the group's window up to date, and learns at the same intervals whether the log takes bundles. The
-// caller must not hold Manager.Mu.
+// samplePath keeps the group's window up to date. The caller must not hold Manager.Mu.
 func (g *Group) samplePath(now time.Duration) {
-	m := g.manager
-	if !m.sending.mayBundle || !g.window.Sample(now, func() time.Duration { return m.backend.RoundTrip(g.Index) }) {
-		return
+	if m := g.manager; m.sending.mayBundle {
+		g.window.Sample(now, func() time.Duration { return m.backend.RoundTrip(g.Index) })
 	}
-	level := g.FeatureLevel()
-	m.Mu.Lock()
-	defer m.Mu.Unlock()
-	g.bundles = level >= wire.BundleVersion
 }
 
 // windowOpenLocked reports whether another batch may be sent beside the given number. Batches beyond maxInFlight must be
@@ -65,7 +59,7 @@ func (g *Group) windowOpenLocked(inFlight int) bool {
 	if inFlight < m.sending.maxInFlight {
 		return true
 	}
-	if !g.bundles || !g.window.Due(m.Uptime(), inFlight) {
+	if !m.sending.mayBundle || !g.window.Due(m.Uptime(), inFlight) {
 		return false
 	}
 	bytes, commands := 0, 0

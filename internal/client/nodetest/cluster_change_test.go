@@ -35,7 +35,7 @@ func named(name string) func(*quorumlock.Options) {
 	return func(o *quorumlock.Options) { o.Cluster = name }
 }
 
-func withoutID(o *quorumlock.Options) { probe.Tune(o, 8, 0) }
+func withoutID(o *quorumlock.Options) { probe.Tune(o, 9, 0) }
 
 // lastWithoutID has replica 5 hold the feature level back.
 func lastWithoutID(o *quorumlock.Options) {
@@ -134,11 +134,9 @@ func TestClusterHasOneID(t *testing.T) {
 // A cluster that is created again renews nothing that it has not granted, and the client goes on in it.
 func TestClientOfARecreatedCluster(t *testing.T) {
 	for name, change := range map[string][2]func(*quorumlock.Options){
-		"same name":         {nil, nil},
-		"another name":      {nil, named("second")},
-		"neither has an id": {withoutID, withoutID},
-		"only the new one":  {withoutID, nil},
-		"only the old one":  {nil, withoutID},
+		"same name":        {nil, nil},
+		"another name":     {nil, named("second")},
+		"only the new one": {withoutID, nil},
 	} {
 		simtest.RunWithAddressBook(t, name, func(t *testing.T, b *simtest.AddressBook) {
 			old, fresh := b.Cluster(change[0]), b.Cluster(change[1])
@@ -164,10 +162,9 @@ func TestClientOfARecreatedCluster(t *testing.T) {
 // Addresses of another cluster are skipped like dead ones, for slots too.
 func TestClientSkipsAnotherCluster(t *testing.T) {
 	for name, change := range map[string][2]func(*quorumlock.Options){
-		"same name":         {nil, nil},
-		"another name":      {nil, named("staging")},
-		"other groups":      {nil, func(o *quorumlock.Options) { o.Groups = 3 }},
-		"neither has an id": {withoutID, withoutID},
+		"same name":    {nil, nil},
+		"another name": {nil, named("staging")},
+		"other groups": {nil, func(o *quorumlock.Options) { o.Groups = 3 }},
 	} {
 		simtest.RunWithAddressBook(t, name, func(t *testing.T, b *simtest.AddressBook) {
 			own, other := b.Cluster(change[0]), b.Cluster(change[1])

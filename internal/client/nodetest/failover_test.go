@@ -14,7 +14,6 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/client"
-	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
@@ -282,7 +281,6 @@ func TestClientPausesShrinkWithItsTrust(t *testing.T) {
 // The first replica in the order of a slot does not answer. It is given up once another one owns the slot.
 func TestFirstLinkToASlotFollowsItsOwner(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
-		simtest.AwaitFeatureLevel(t, nodes, fast.LevelForFastTier)
 		slot := shard.SlotOf("fast/job")
 		order := simtest.SlotOrder(nodes[1], slot)
 		s.Alter(func() { s.Dark = order[0] })

@@ -67,7 +67,6 @@ func (g *Group) trackEffectLocked(e *lockfsm.Effect) {
 		reason := g.Machine.HaltedLocked()
 		g.local.Manager.FailLocked(reason)
 	case lockfsm.LevelRaised:
-		g.notifyLevelLocked()
 		if g.IsReady() { // during replay, the change may be old
 			g.local.Log.Log(g.local.Ctx, proc.InfoIf(g.Index == shard.FirstGroup), "feature level raised", "level", e.N)
 		}
@@ -87,7 +86,6 @@ func (g *Group) resyncAfterSnapshot() {
 	g.local.Mu.Lock()
 	defer g.local.Mu.Unlock()
 	g.RecordApplyTimeLocked()
-	g.notifyLevelLocked()
 	state := g.Machine.ViewLocked()
 	if g.Machine.WatchedLocked() {
 		g.changes.invalidate()
@@ -102,10 +100,4 @@ func (g *Group) resyncAfterSnapshot() {
 		o.StateReplaced(g.Index)
 	}
 	g.ReconcileLocked() // updates the session manager's sessions and pending calls
-}
-
-func (g *Group) notifyLevelLocked() {
-	if f := g.local.hooks.OnFeatureLevel; f != nil {
-		f(g.Machine.ViewLocked().FeatureLevel())
-	}
 }

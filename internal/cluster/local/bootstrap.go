@@ -131,13 +131,11 @@ func (b groupBooter) waitOutOtherCluster(p *PeerProbe, grace time.Duration) (mus
 	return replica.Sleep(grace)
 }
 
-// canAdvanceTokens reports whether the token counter can be raised to the clock. The feature level (log format version)
-// must have a command for that, and the clock must be plausible. The counter must also be nonzero: zero means that a
-// restore is pending, and the command that raises the counter must not precede that restore in the log.
+// canAdvanceTokens reports whether the token counter can be raised to the clock. The clock must be plausible. The counter
+// must also be nonzero: zero means that a restore is pending, and the command that raises the counter must not precede
+// that restore in the log.
 func (b groupBooter) canAdvanceTokens() (possible bool) {
-	b.Machine.View(func(state lockfsm.View) {
-		possible = state.FeatureLevel() >= wire.LevelForAdvanceTokens && !state.Token().IsZero()
-	})
+	b.Machine.View(func(state lockfsm.View) { possible = !state.Token().IsZero() })
 	return possible && b.local.Clock.Now().Before(plausibleClockRange[1])
 }
 

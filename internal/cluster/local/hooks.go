@@ -9,9 +9,6 @@ import (
 type Hooks struct {
 	// NoQuorum returns ErrNoQuorum, annotated with the unreachable replicas.
 	NoQuorum func() error
-	// OnFeatureLevel is called with a group's feature level (log format version) whenever that may have changed. The
-	// state machine's lock and State.Mu are held.
-	OnFeatureLevel func(level byte)
 	// OnExpiryCheck is called for each group that this replica leads, each time the leader checks it for expired leases
 	// and timers. It may block.
 	OnExpiryCheck func(group int)

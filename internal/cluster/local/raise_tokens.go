@@ -60,9 +60,6 @@ func (r *Replica) commonTokenFloor(ctx context.Context, now time.Time) (fencing.
 		if err := g.Barrier(ctx); err != nil {
 			return 0, err
 		}
-		if g.FeatureLevel() < wire.LevelForAdvanceTokens { // an older replica would halt at the entry
-			return 0, fmt.Errorf("%w: raising tokens needs feature level %d: upgrade all replicas", errs.ErrFormat, wire.LevelForAdvanceTokens)
-		}
 		// A process that caches a lock uses tokens that the counter does not show yet.
 		g.Machine.View(func(state lockfsm.View) { floor = max(floor, state.Token()+wire.TokensPerCachedLock) })
 	}

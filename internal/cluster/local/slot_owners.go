@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
-	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -21,10 +20,14 @@ type slotGrant struct {
 	at    time.Time
 }
 
-// recordGrantLocked remembers the grant if name is the lock of a slot. Below the fast tier's feature level, such a name
-// is an application's. The caller must hold the state machine's lock and g.local.Mu.
+// levelForSlots is the feature level that introduced the fast tier. In the entries of a stored log below it, the name of
+// a slot's lock is an application's.
+const levelForSlots = 8
+
+// recordGrantLocked remembers the grant if name is the lock of a slot. The caller must hold the state machine's lock and
+// g.local.Mu.
 func (g *Group) recordGrantLocked(name string, to sessions.ID) {
-	if !strings.HasPrefix(name, shard.OwnershipLockPrefix) || g.Machine.ViewLocked().FeatureLevel() < protocol.LevelForClients {
+	if !strings.HasPrefix(name, shard.OwnershipLockPrefix) || g.Machine.ViewLocked().FeatureLevel() < levelForSlots {
 		return
 	}
 	for slot := range shard.Slots {

@@ -149,16 +149,11 @@ func removeNonVoter(id uint64) planner {
 	}
 }
 
-// checkAdmit returns an error if the replica cannot join now: a group's feature level (log format version) is too low
-// for admissions or too high for the replica, or a member that had the same address is still alive.
+// checkAdmit returns an error if the replica cannot join now: a group's feature level (log format version) is too high
+// for the replica, or a member that had the same address is still alive.
 func (op *memberOperation) checkAdmit(ctx context.Context, memberships []raft.Membership, req raft.JoinRequest) error {
 	for _, g := range op.roster.groups {
-		switch level := g.FeatureLevel(); {
-		case level < LevelForDiskBindings:
-			return fmt.Errorf("the cluster has feature level %d, and a replica with an empty data directory needs level %d to rejoin. "+
-				"The level rises once all members are connected and upgraded. "+
-				"Run `quorumlock members remove ID` for each lost replica; the members that had this address are %v", level, LevelForDiskBindings, op.replaces)
-		case req.Level < level:
+		if level := g.FeatureLevel(); req.Level < level {
 			return fmt.Errorf("the cluster has feature level %d, and the joining replica supports only %d: upgrade that replica", level, req.Level)
 		}
 	}

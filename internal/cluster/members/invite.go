@@ -96,9 +96,6 @@ func (ro *Roster) ForgetRemoved(memberships []raft.Membership) {
 	for _, g := range ro.groups {
 		known := make(map[uint64]bool)
 		g.Machine.View(func(state lockfsm.View) {
-			if state.FeatureLevel() < wire.LevelForForgetReplica {
-				return
-			}
 			for id := range state.DiskIDs() {
 				known[id] = true
 			}

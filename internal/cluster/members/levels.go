@@ -41,8 +41,8 @@ func (g *memberGroup) maybeRaiseLevel() {
 }
 
 // nextLevel returns the highest feature level that all members support, including non-voters, and the members that
-// support nothing above the current level. A disconnected member is assumed to support only Roster.minLevel, which
-// every member is known to support, because it may come back without having been upgraded.
+// support nothing above the current level. A disconnected member is among those, because it may come back without
+// having been upgraded.
 func (g *memberGroup) nextLevel() (next byte, lagging []uint64, err error) {
 	m, err := g.tryReadMembership(g.roster.Ctx)
 	if err != nil {
@@ -52,9 +52,6 @@ func (g *memberGroup) nextLevel() (next byte, lagging []uint64, err error) {
 	supported := g.roster.local.Observation().FeatureLevels
 	next, supported[g.roster.ReplicaID()] = g.roster.MaxLevel, g.roster.MaxLevel
 	for _, member := range m.Members {
-		if _, connected := supported[member.ID]; !connected {
-			supported[member.ID] = g.roster.minLevel
-		}
 		if supported[member.ID] <= current {
 			lagging = append(lagging, member.ID)
 		}

@@ -30,7 +30,6 @@ type Roster struct {
 	leaveNotice         chan struct{}  // signaled when another replica has announced its shutdown
 	leaderChangeOrLeave proc.Broadcast // notified when a group's leader changes or a replica announces its shutdown
 	diskID              [16]byte       // identifies this replica's data directory; set by Start
-	minLevel            byte           // a feature level that every member supports, or 0; set by Start
 
 	promoted        chan struct{} // closed once this replica is a voter in every group; used only with a peer list (see Start)
 	removalsChecked atomic.Bool   // half-finished removals were looked for and completed since the last membership change
@@ -53,7 +52,7 @@ func NewRoster(lr *local.Replica, monitor *Monitor) *Roster {
 // also keep the membership in line with that list. A replica that joined with an empty data directory then also
 // promotes itself to voter and removes the members that it replaces.
 func (ro *Roster) Start(id raft.Identity, cfg *replica.Config) {
-	ro.diskID, ro.minLevel = id.DiskID, id.CommonFeatureLevel
+	ro.diskID = id.DiskID
 	wantsPromotion := cfg.Deployment == raft.WithMembers && len(cfg.Members) == 0 && !cfg.NonVoting
 	if cfg.Deployment == raft.WithPeers {
 		ro.history.logsChanges = true

@@ -58,12 +58,11 @@ func (g *memberGroup) tryPromote() (done bool, err error) {
 }
 
 // checkDiskBinding returns an error if the group's log does not bind this replica's ID to its disk ID (the random
-// identifier of its data directory). Below LevelForDiskBindings it returns nil. The check precedes a promotion, so any
-// replica that counts this replica's vote has already applied the binding.
+// identifier of its data directory). The check precedes a promotion, so any replica that counts this replica's vote has
+// already applied the binding.
 func (g *memberGroup) checkDiskBinding() (err error) {
 	g.Machine.View(func(state lockfsm.View) {
 		switch diskID, bound := state.DiskIDs()[g.roster.ReplicaID()]; {
-		case state.FeatureLevel() < LevelForDiskBindings:
 		case !bound: // ErrDropped marks a transient failure, which the caller retries
 			err = fmt.Errorf("%w: the log has not recorded the disk ID of replica %d yet", raft.ErrDropped, g.roster.ReplicaID())
 		case diskID != g.roster.diskID:
@@ -73,10 +72,6 @@ func (g *memberGroup) checkDiskBinding() (err error) {
 	})
 	return err
 }
-
-// LevelForDiskBindings is the first feature level (log format version) at which the log binds each replica ID to a disk
-// ID.
-const LevelForDiskBindings = 4
 
 // missingBindings returns the commands for the known disk bindings that the group's log lacks. A non-voter
 // receives no entries until the log has its binding. Every group's log needs the binding before a promotion.
@@ -90,9 +85,6 @@ func (g *memberGroup) missingBindings() (missing []wire.Command) {
 		wanted = boundInAnyGroup // every binding originates in the first group
 	}
 	g.Machine.View(func(state lockfsm.View) {
-		if state.FeatureLevel() < LevelForDiskBindings {
-			return
-		}
 		boundInThisGroup := state.DiskIDs()
 		for id, diskID := range wanted {
 			if _, ok := boundInThisGroup[id]; !ok {

@@ -163,9 +163,8 @@ type Identity struct {
 	DiskID [16]byte // identifies the directory; changes when it is wiped
 	Backup string   // checksum of the backup from which the cluster was bootstrapped, or ""
 
-	Initial            bool     // the replica is an initial member, which votes from the start
-	Replaces           []uint64 // the members that had this replica's address when it joined
-	CommonFeatureLevel byte     // a feature level that every member supports, connected or not; 0 if unknown
+	Initial  bool     // the replica is an initial member, which votes from the start
+	Replaces []uint64 // the members that had this replica's address when it joined
 }
 
 // Events holds the callbacks of a Host. They run on the Host's goroutines and, unless noted otherwise, must not block

@@ -99,15 +99,8 @@ func Open(cfg Config, machines []raft.StateMachine, ev raft.Events) (raft.Host, 
 	}
 	id := raft.Identity{Epoch: r.self.Epoch, DiskID: r.self.DiskID, Initial: !dir.Joined()}
 	id.Backup, id.Replaces = dir.Origin()
-	if r.self.BootstrapID != "" { // the cluster was bootstrapped from Options.Peers
-		id.CommonFeatureLevel = min(levelForDiscovery, cfg.Level)
-	}
 	return r, id, nil
 }
-
-// levelForDiscovery is the feature level of the first release with Options.Peers. Every member of a cluster that was
-// bootstrapped from that option supports it.
-const levelForDiscovery = 10
 
 func newReplica(cfg Config, dir *datadir.Dir, machines []raft.StateMachine, ev raft.Events) *Replica {
 	r := &Replica{

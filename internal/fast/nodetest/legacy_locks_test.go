@@ -14,10 +14,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/session"
+	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // An upgradeSim is a simulated cluster of four groups that begins at a feature level without the fast tier.
@@ -204,6 +206,31 @@ func TestLegacyLockDelayOutlivesARestore(t *testing.T) {
 			require.NotEqual(t, x.nodes[1].Status().ClusterID, restored[1].Status().ClusterID)
 		})
 	}
+}
+
+// A slot that is older than a raise of the feature level follows it, and keeps its holds.
+func TestSlotFollowsTheFeatureLevel(t *testing.T) {
+	const before = wire.Version - 1
+	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) {
+		if probe.Imitate(o, before, wire.Version); o.ReplicaID == 5 {
+			probe.Imitate(o, before, before)
+		}
+	}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
+		owner, slot := probe.Parts(nodes[1]).SlotOwner, shard.SlotOf("fast/job")
+		require.NoError(t, fast.ProbeAcquireSlot(owner, slot))
+		h := simtest.Acquired(t, nodes[1], "fast/job")
+		levelOfSlot := func() (level byte) {
+			fast.ProbeSlotAt(owner, slot).View(func(state lockfsm.View) { level = state.FeatureLevel() })
+			return level
+		}
+		require.EqualValues(t, before, levelOfSlot())
+		require.NoError(t, nodes[5].Close())
+		o := s.Options(5)
+		probe.Imitate(&o, before, wire.Version)
+		nodes[5] = s.Open(t, o)
+		testenv.Eventually(t, "the slot's level rises", func() bool { return levelOfSlot() == wire.Version })
+		require.NoError(t, h.Validate(simtest.Soon(t)))
+	})
 }
 
 // tryStrict tries to acquire any name in the strict tier, as a version without the fast tier does.

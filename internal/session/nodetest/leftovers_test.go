@@ -388,7 +388,7 @@ func TestForcedCallsEndWithTheirContext(t *testing.T) {
 
 // What a process kept once and others have since takes no memory until the keeper looks.
 func TestLingerForgetsWhatOthersHave(t *testing.T) {
-	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		for range 300 {
 			for id := range uint64(2) {
 				require.NoError(t, simtest.Acquired(t, nodes[1+id], "job", quorumlock.Linger(100*time.Hour)).Release(simtest.Soon(t)))

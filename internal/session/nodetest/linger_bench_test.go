@@ -7,9 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 // What a pair costs that never sees the log.
@@ -17,7 +15,6 @@ func BenchmarkLinger(b *testing.B) {
 	s := simtest.NewLog(1, 1)
 	n := s.Open(b, s.Options(1))
 	defer n.Close()
-	testenv.Eventually(b, "the level rises", func() bool { return n.Status().Level >= session.LevelForLockCache })
 	opts := []quorumlock.AcquireOption{quorumlock.Linger(time.Hour)}
 	names := make([]string, 64)
 	for i := range names {

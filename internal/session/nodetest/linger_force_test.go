@@ -15,7 +15,7 @@ import (
 // A replica that has not yet applied the forced release of its lingering lock still grants it from memory. That grant
 // is fenced by the next holder's token, and is revoked once the replica catches up.
 func TestForcedLingerOnALaggingReplica(t *testing.T) {
-	simtest.RunAtLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		leader, _ := probe.Engine(nodes[1], 0).Leader()
 		lagging := leader%5 + 1
 		acquire := func() *quorumlock.Hold {

@@ -28,7 +28,7 @@ func appliedBy(n *quorumlock.Node) uint64 {
 
 // A lock that lingers is granted again without the log, and goes to another process as soon as that asks.
 func TestLingerGrantsFromMemory(t *testing.T) {
-	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		linger := quorumlock.Linger(time.Minute)
 		h := simtest.Acquired(t, nodes[1], "job", linger)
 		last, before := h.Token(), appliedBy(nodes[1])
@@ -58,7 +58,7 @@ func TestLingerGrantsFromMemory(t *testing.T) {
 
 // Whoever tries to have a lock that is in use is told so, with the holder and its token.
 func TestLingerInUse(t *testing.T) {
-	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		linger := quorumlock.Linger(time.Minute)
 		require.NoError(t, simtest.Acquired(t, nodes[1], "job", linger).Release(simtest.Soon(t)))
 		h := simtest.Acquired(t, nodes[1], "job", linger)
@@ -76,7 +76,7 @@ func TestLingerInUse(t *testing.T) {
 
 // Whoever waits is served before any later grant in the process that keeps the lock.
 func TestLingerServesWaitersFirst(t *testing.T) {
-	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		linger := quorumlock.Linger(time.Minute)
 		require.NoError(t, simtest.Acquired(t, nodes[1], "job", linger).Release(simtest.Soon(t)))
 		h := simtest.Acquired(t, nodes[1], "job", linger)
@@ -102,7 +102,7 @@ func TestLingerServesWaitersFirst(t *testing.T) {
 
 // A try whose ctx ends before the process that keeps the lock has answered leaves nothing.
 func TestLingerRecallGivenUp(t *testing.T) {
-	simtest.RunAtLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		keeper := uint64(1)
 		if leader, _ := probe.Engine(nodes[1], 0).Leader(); leader == keeper {
 			keeper = 2
@@ -126,7 +126,7 @@ func TestLingerRecallGivenUp(t *testing.T) {
 // faster than the microseconds do.
 func TestLingerUsesUpItsTokens(t *testing.T) {
 	testenv.SkipSlow(t)
-	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		linger := quorumlock.Linger(time.Minute)
 		before, began := appliedBy(nodes[1]), time.Now()
 		var first, last fencing.Token
@@ -149,7 +149,7 @@ func TestLingerUsesUpItsTokens(t *testing.T) {
 // An operator takes a lock from its holder, or from a process that keeps it idle, by the token
 // that Describe shows or that the holder has.
 func TestLingerForced(t *testing.T) {
-	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		linger := quorumlock.Linger(time.Minute)
 		why := quorumlock.Audit{By: "ops", Reason: "test"}
 		force := func(token fencing.Token) {
@@ -181,7 +181,7 @@ func TestLingerForced(t *testing.T) {
 func TestLingerExpires(t *testing.T) {
 	for _, inUse := range []bool{false, true} {
 		t.Run(fmt.Sprint("in use ", inUse), func(t *testing.T) {
-			simtest.RunAtLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+			simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 				keeper := uint64(1)
 				if leader, _ := probe.Engine(nodes[1], 0).Leader(); leader == keeper {
 					keeper = 2
@@ -214,7 +214,7 @@ func TestLingerExpires(t *testing.T) {
 
 // A lock that nobody asks for again is given back in time, and so is one whose session or process ends.
 func TestLingerEnds(t *testing.T) {
-	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		held := func() bool {
 			info, err := nodes[2].Describe(simtest.Soon(t), "job")
 			require.NoError(t, err)
@@ -249,7 +249,7 @@ func TestLingerEnds(t *testing.T) {
 // Only the session that keeps a lock is granted it from memory, on the same terms; any other call of its process
 // goes through the log, and gets it at once if it lies idle.
 func TestLingerOnOtherTerms(t *testing.T) {
-	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		s, err := nodes[1].OpenSession(simtest.Soon(t))
 		require.NoError(t, err)
 		last := fencing.Token(0)
@@ -286,7 +286,7 @@ func TestLingerOnOtherTerms(t *testing.T) {
 
 // What changes a hold in the log names it there first, with its own token.
 func TestLingerChanged(t *testing.T) {
-	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		again := func() *quorumlock.Hold {
 			require.NoError(t, simtest.Acquired(t, nodes[1], "job", quorumlock.Linger(time.Minute)).Release(simtest.Soon(t)))
 			return simtest.Acquired(t, nodes[1], "job", quorumlock.Linger(time.Minute))
@@ -328,7 +328,7 @@ func TestLingerChanged(t *testing.T) {
 
 // Do and contexts work as with any lock: they end with the hold, and the lock lingers on.
 func TestLingerWithDo(t *testing.T) {
-	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		linger := quorumlock.Linger(time.Minute)
 		var before uint64
 		var last fencing.Token
@@ -355,7 +355,7 @@ func TestLingerWithDo(t *testing.T) {
 
 // The first request of another process costs one entry more than a hand-off, and further ones cost no more.
 func TestLingerCostsOneEntryMore(t *testing.T) {
-	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		entries := func(opts ...quorumlock.AcquireOption) uint64 {
 			require.NoError(t, simtest.Acquired(t, nodes[1], "job", opts...).Release(simtest.Soon(t)))
 			before := appliedBy(nodes[2])
@@ -365,20 +365,6 @@ func TestLingerCostsOneEntryMore(t *testing.T) {
 		entries() // opens the sessions
 		require.Equal(t, entries()+1, entries(quorumlock.Linger(time.Minute)))
 	})
-}
-
-// While a replica of an older version may be there, a release releases.
-func TestLingerBelowItsLevel(t *testing.T) {
-	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { probe.Tune(o, 3, 0) },
-		func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
-			simtest.Elapse(time.Minute)
-			h := simtest.Acquired(t, nodes[1], "job", quorumlock.Linger(time.Hour), quorumlock.LockDelay(time.Minute))
-			require.NoError(t, h.Release(simtest.Soon(t)))
-			info, err := nodes[2].Describe(simtest.Soon(t), "job")
-			require.NoError(t, err)
-			require.Empty(t, info.Holders)
-			simtest.Settled(t, nodes)
-		})
 }
 
 func TestLingerRefusesWhatItCannotPromise(t *testing.T) {
@@ -399,7 +385,7 @@ func TestLingerRefusesWhatItCannotPromise(t *testing.T) {
 // A process keeps no more locks than it may: those that have been idle for longest go.
 func TestLingerIsBounded(t *testing.T) {
 	testenv.SkipSlow(t)
-	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		const over = 10
 		linger := quorumlock.Linger(time.Hour)
 		for from := 0; from < session.MaxCachedLocks+over; from += 1000 {
@@ -439,7 +425,7 @@ func TestLingerIsBounded(t *testing.T) {
 // Many goroutines of two processes contend for few names. What they count is guarded by nothing else, so the race
 // detector would see two holders.
 func TestLingerContended(t *testing.T) {
-	simtest.RunAtLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.Run(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		linger := quorumlock.Linger(time.Second)
 		var counts [3]struct {
 			n    int
@@ -486,7 +472,7 @@ func TestLingerContended(t *testing.T) {
 }
 
 func TestLingerServesAWaiterFromASnapshot(t *testing.T) {
-	simtest.RunAtLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		require.NoError(t, simtest.Acquired(t, nodes[4], "idle", quorumlock.Linger(time.Minute)).Release(simtest.Soon(t)))
 		s.Pause(4, true)
 		waiter := simtest.InBackground(func() (*quorumlock.Hold, error) { return nodes[1].Acquire(simtest.Soon(t), "idle") })
@@ -500,7 +486,7 @@ func TestLingerServesAWaiterFromASnapshot(t *testing.T) {
 
 // A snapshot may have the end of a hold that came from memory and was named in the log since.
 func TestLingerSettledUnderASnapshot(t *testing.T) {
-	simtest.RunAtLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		again := func(name string) *quorumlock.Hold {
 			require.NoError(t, simtest.Acquired(t, nodes[4], name, quorumlock.Linger(time.Minute)).Release(simtest.Soon(t)))
 			h := simtest.Acquired(t, nodes[4], name, quorumlock.Linger(time.Minute))
@@ -530,7 +516,7 @@ func TestLingerSettledUnderASnapshot(t *testing.T) {
 // A snapshot may have the end of a hold that lingered here, and the next hold of the same name in another
 // session of this process. Whichever of the two is looked at first, nothing of the former one goes on.
 func TestLingerBetweenSessionsUnderASnapshot(t *testing.T) {
-	simtest.RunAtLevel(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
+	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		linger := quorumlock.Linger(time.Minute)
 		var of [2]*quorumlock.Session
 		for i := range of {
@@ -595,7 +581,6 @@ func TestLingerChangeOfAFormerHold(t *testing.T) {
 			return trust()
 		})
 	}, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
-		simtest.AwaitFeatureLevel(t, nodes, session.LevelForLockCache)
 		former := simtest.Acquired(t, nodes[1], "job", quorumlock.Linger(time.Minute))
 		var h *quorumlock.Hold
 		between := func() {

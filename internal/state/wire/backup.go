@@ -23,7 +23,7 @@ const (
 // The tools of earlier releases verify a backup, so it is the oldest released version that loses nothing. The two
 // versions must have the same encoding.
 func BackupLevel(level byte) byte {
-	if level == LevelForForgetReplica { // it adds a command, but no state
+	if level == 11 { // it adds a command, but no state
 		return level - 1
 	}
 	return level

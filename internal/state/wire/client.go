@@ -62,7 +62,7 @@ func (d decoder) client(p *sessions.Process, version byte) {
 		// epoch equaled ServiceClientEpoch, so release cee3eef mistook it for a lock-service client and dropped its
 		// commands. The locks from those commands may be missing from the snapshots of all later epochs too.
 		d.fail("release cee3eef wrote this snapshot and may have left out the locks of replica %d, whose id is 2^32 or more: "+
-			"see cee3eef in CHANGELOG.md", p.Replica)
+			"replace the replica that has this snapshot, or restore a backup that cee3eef never touched", p.Replica)
 	case p.TTL == 0:
 		if high, low := d.uint(), d.uint(); high != 0 || low != 0 {
 			d.fail("process %d.%d has a client key but no TTL", p.Replica, p.Epoch)

@@ -94,18 +94,12 @@ func (op Op) minVersion() byte {
 	case op <= ReserveTokens:
 		return 8
 	case op <= AdvanceTokens:
-		return LevelForAdvanceTokens
+		return 9
 	case op <= BindClient:
 		return 10
 	}
-	return LevelForForgetReplica
+	return 11
 }
-
-// LevelForForgetReplica is the lowest feature level that supports ForgetReplica.
-const LevelForForgetReplica = 11
-
-// LevelForAdvanceTokens is the lowest feature level that supports AdvanceTokens.
-const LevelForAdvanceTokens = 9
 
 // String returns a short label for the operation, for error messages.
 func (op Op) String() string {

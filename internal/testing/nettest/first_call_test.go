@@ -12,8 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
-// A new cluster raises its feature level up to an election timeout after its replicas become ready. A replica that has
-// waited long for the others must allow for that too.
+// A call for a fast name waits until the cluster is ready, however long that takes.
 func TestFirstFastCallOfAReplicaThatWaitedForItsPeers(t *testing.T) {
 	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {

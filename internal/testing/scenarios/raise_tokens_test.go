@@ -166,14 +166,6 @@ func TestRaiseLevelsGroupsThatAreAheadOfTheClock(t *testing.T) {
 	})
 }
 
-func TestRaiseWaitsForTheUpgradeOfOldReplicas(t *testing.T) {
-	simtest.RunAtFirstLevel(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(uint64, byte) *quorumlock.Node) {
-		_, err := nodes[1].Admin().RaiseTokens(simtest.Soon(t), byOperator)
-		require.ErrorIs(t, err, quorumlock.ErrFormat)
-		simtest.GoesOn(t, nodes)
-	})
-}
-
 func TestRaisesUnderLoadKeepOneHolderAndGrowingTokens(t *testing.T) {
 	simtest.RunInGroups(t, func(t *testing.T, _ *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx, stop := context.WithCancel(t.Context())

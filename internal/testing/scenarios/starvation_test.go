@@ -15,7 +15,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
-	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
@@ -46,7 +45,6 @@ func inStarvedSim(t *testing.T, test func(t *testing.T, x *starvedSim)) {
 		probe.InstallSchedulingDelay(o, func() time.Duration { return (*x.delayOf.Load())(id) })
 	}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
 		x.Sim, x.t, x.nodes = s, t, nodes
-		simtest.AwaitFeatureLevel(t, nodes, protocol.LevelForClients)
 		s.Alter(func() { s.Lead(1) })
 		simtest.Elapse(time.Second)
 		test(t, x)

@@ -168,28 +168,25 @@ func TestTokensSurviveQuickRecreations(t *testing.T) {
 	})
 }
 
-// Slots leave out no token, and the counter is the maximum of their ceilings. Below wire.LevelForAdvanceTokens they reserve by another command.
+// Slots leave out no token, and the counter is the maximum of their ceilings.
 func TestFastTokensAreContiguous(t *testing.T) {
 	testenv.SkipSlow(t)
-	for _, level := range []byte{fast.LevelForFastTier, wire.Version} {
-		synctest.Test(t, func(t *testing.T) {
-			n := openAlone(t, func(o *quorumlock.Options) { probe.Tune(o, level, 0) })
-			simtest.Elapse(time.Minute)
-			names := []string{simtest.NameInSlot(0, 0), simtest.NameInSlot(1, 0)}
-			last := []fencing.Token{cycle(t, n, names[0]), cycle(t, n, names[1])}
-			for range 3 * fast.MinTokenBlock {
-				for i, name := range names {
-					if last[i]++; cycle(t, n, name) != last[i] {
-						t.Fatalf("level %d: %s left out %s", level, name, last[i])
-					}
+	synctest.Test(t, func(t *testing.T) {
+		n := openAlone(t, func(*quorumlock.Options) {})
+		simtest.Elapse(time.Minute)
+		names := []string{simtest.NameInSlot(0, 0), simtest.NameInSlot(1, 0)}
+		last := []fencing.Token{cycle(t, n, names[0]), cycle(t, n, names[1])}
+		for range 3 * fast.MinTokenBlock {
+			for i, name := range names {
+				if last[i]++; cycle(t, n, name) != last[i] {
+					t.Fatalf("%s left out %s", name, last[i])
 				}
 			}
-			synctest.Wait()
-			require.GreaterOrEqual(t, simtest.CounterOf(n), last[1])
-			require.LessOrEqual(t, simtest.CounterOf(n), last[1]+fast.EntryTokens+2*limits.MaxTokenBlock)
-			require.EqualValues(t, level, n.Status().Level)
-		})
-	}
+		}
+		synctest.Wait()
+		require.GreaterOrEqual(t, simtest.CounterOf(n), last[1])
+		require.LessOrEqual(t, simtest.CounterOf(n), last[1]+fast.EntryTokens+2*limits.MaxTokenBlock)
+	})
 }
 
 // However far the counter is ahead, a busy name costs no other its hold, and no grant takes long.

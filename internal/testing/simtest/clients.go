@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 )
 
@@ -24,7 +23,6 @@ func RunWithClients(t *testing.T, test func(t *testing.T, s *Sim, l *Links, clie
 // RunWithClientsOf is RunWithClients with a number of groups.
 func RunWithClientsOf(t *testing.T, groups int, test func(t *testing.T, s *Sim, l *Links, client func() *quorumlock.Node)) {
 	RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { o.Groups = groups }, func(t *testing.T, s *Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
-		AwaitFeatureLevel(t, nodes, protocol.LevelForClients)
 		synctest.Wait()
 		l := NewLinks(nodes)
 		var clients []*quorumlock.Node

@@ -7,13 +7,11 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 )
 
 // RunHosting runs a test with five nodes that serve hosted sessions.
 func RunHosting(t *testing.T, groups int, test func(t *testing.T, s *Sim, at func(id uint64) Caller)) {
 	RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { o.Groups = groups }, func(t *testing.T, s *Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
-		AwaitFeatureLevel(t, nodes, lockfsm.LevelForNumberedRequests)
 		synctest.Wait()
 		test(t, s, func(id uint64) Caller {
 			return ServiceCaller(nodes[id], &link.Caller{MaxClients: 1000})

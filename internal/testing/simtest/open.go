@@ -13,7 +13,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
-	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simlog"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -130,15 +129,6 @@ func RunWith(t *testing.T, change func(o *quorumlock.Options, asleep func() time
 		}
 		synctest.Wait() // every replica has applied the start of the others
 		test(t, s, nodes, func(d time.Duration) { slept.Add(int64(d)) })
-	})
-}
-
-// RunAtLevel is Run once the replicas agree that they all know of locks that linger.
-func RunAtLevel(t *testing.T, test func(t *testing.T, s *Sim, nodes map[uint64]*quorumlock.Node)) {
-	Run(t, func(t *testing.T, s *Sim, nodes map[uint64]*quorumlock.Node) {
-		AwaitFeatureLevel(t, nodes, session.LevelForLockCache)
-		synctest.Wait()
-		test(t, s, nodes)
 	})
 }
 

@@ -14,7 +14,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/lockservice"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
-	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 )
 
 // ServiceTTL is the TTL of the sessions of a Service.
@@ -31,7 +30,6 @@ type Service struct {
 // RunService is Run with a Service of that many groups.
 func RunService(t *testing.T, groups int, test func(s *Service)) {
 	RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { o.Groups = groups }, func(t *testing.T, s *Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
-		AwaitFeatureLevel(t, nodes, lockfsm.LevelForNumberedRequests)
 		synctest.Wait()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()

@@ -12,13 +12,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
-// A member that the log does not name takes no vote, at a level at which the log names storages.
+// A member that the log does not name takes no vote.
 func TestNoVoteBeforeBinding(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		for _, id := range []uint64{4, 5} { // so there is a vote to be had
 			require.NoError(t, nodes[1].Admin().RemoveReplica(simtest.Soon(t), id))
 		}
-		simtest.AwaitFeatureLevel(t, map[uint64]*quorumlock.Node{1: nodes[1]}, members.LevelForDiskBindings)
 		s.Alter(func() { s.Unmet = 6 })
 		require.NoError(t, nodes[1].Admin().AddReplica(simtest.Soon(t), 6, simlog.Address(6)))
 		joined := s.Joins(t, 6, func(*quorumlock.Options) {})

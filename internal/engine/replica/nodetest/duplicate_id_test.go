@@ -12,10 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/cluster/members"
 	"github.com/quorumlock/quorumlock/internal/engine/peer"
 	"github.com/quorumlock/quorumlock/internal/engine/replica"
-	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
@@ -287,44 +285,15 @@ func TestTwoUnderOneIDTheOtherOrder(t *testing.T) {
 	})
 }
 
-// While a member speaks no more than the former level, the log names nobody, and replicas
-// are given a vote as before.
-func TestNoPairsAtTheFormerLevel(t *testing.T) {
-	testenv.SkipSlow(t)
-	synctest.Test(t, func(t *testing.T) {
-		c := testcluster.New(t, testcluster.Members(3), simtest.Brisk, func(o *quorumlock.Options) {
-			probe.Tune(o, wire.Version, 0) // without a floor
-			if o.ReplicaID == 3 {
-				probe.Tune(o, members.LevelForDiskBindings-1, 0)
-			}
-		})
-		c.StartReplicas(1, 2, 3)
-		simtest.AwaitFeatureLevel(t, c.ByID(), members.LevelForDiskBindings-1)
-		ctx := testenv.Within(t, 2*testenv.Patience)
-		addr := c.NewAddress()
-		require.NoError(t, c.Replica(1).Admin().AddReplica(ctx, 5, addr))
-		o := twin(c, c.NewDir(), addr)
-		probe.Tune(&o, wire.Version, 0)
-		a := start(c, o)
-		votes(c, a, 5)
-		require.Empty(t, simtest.PairedIn(a))
-		require.Less(t, c.Replica(1).Status().Level, members.LevelForDiskBindings)
-
-		// Once the last one is upgraded, the log names everybody, who has a vote too.
-		probe.Tune(&c.Replica(3).Options, wire.Version, 0)
-		c.StopReplicas(3)
-		c.StartReplicas(3)
-		awaitPairs(c, a, 1, 2, 3, 5)
-		require.Equal(t, storageOf(a), simtest.PairedIn(a)[5])
-	})
-}
+// levelWithoutBindings is the feature level of a release whose log names no disk.
+const levelWithoutBindings = 3
 
 // While the log names nobody, two processes under one new id take no part, and a replacement
 // that waits for one of them says why, as Status does.
 func TestDisputeIsNamedToWhoWaits(t *testing.T) {
 	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
-		c := testcluster.New(t, testcluster.Members(4), simtest.Brisk, func(o *quorumlock.Options) { probe.Tune(o, members.LevelForDiskBindings-1, 0) }).Up()
+		c := testcluster.New(t, testcluster.Members(4), simtest.Brisk, func(o *quorumlock.Options) { probe.Tune(o, levelWithoutBindings, 0) }).Up()
 		ctx := testenv.Within(t, 2*testenv.Patience)
 		c.StopReplicas(4)
 		c.Replica(1).AwaitDead(4)
@@ -353,7 +322,7 @@ func TestDisputeIsNamedToWhoWaits(t *testing.T) {
 			}
 			c.Faults.Resume(meets)
 			o := twin(c, c.NewDir(), addr, without...)
-			probe.Tune(&o, members.LevelForDiskBindings-1, 0)
+			probe.Tune(&o, levelWithoutBindings, 0)
 			n, err := c.Open(o)
 			require.NoError(t, err)
 			testenv.Eventually(t, "it was met", func() bool { return c.Replica(meets).PeerStore().SeenDisks()[5] == storageOf(n) })
