@@ -49,7 +49,7 @@ func Capture(ctx context.Context, lr *local.Replica, w io.Writer) error {
 	out := wire.NewBackupWriter(w, wire.BackupHead{Cluster: lr.Cluster, At: lr.Clock.Now().UnixMilli(), Groups: len(lr.Groups)})
 	for _, g := range lr.Groups {
 		_, term := lr.Leader(g.Index)
-		index, save := g.Machine.BeginBackup()
+		index, save := g.Machine.Capture()
 		out.Group(wire.BackupGroup{Index: index, Term: term})
 		switch err := save(out, ctx.Done()); {
 		case errors.Is(err, raft.ErrSnapshotCanceled) && lr.Err() != nil:
@@ -112,7 +112,7 @@ func WriteStopped(s *datadir.Stopped, w io.Writer) error {
 			return err
 		}
 		out.Group(wire.BackupGroup{Index: index, Term: term})
-		_, save := m.BeginBackup()
+		_, save := m.Capture()
 		if err := save(out, nil /* stop channel */); err != nil {
 			return err
 		}

@@ -11,25 +11,16 @@ import (
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
-// The golden snapshots use every field of their version.
-func TestBackupLevelHasTheSameEncoding(t *testing.T) {
-	contents := goldenContents(t)
-	require.Contains(t, contents, byte(wire.Version))
-	for level, content := range contents {
-		require.Equal(t, content, contents[wire.BackupLevel(level)], "level %d", level)
-	}
-}
-
-func TestOnlyBackupsHaveAnOlderVersion(t *testing.T) {
-	for level, want := range map[byte]byte{3: 3, 8: 8, 10: 10, 11: 10} {
+func TestSnapshotsAndBackupsKeepTheirLevel(t *testing.T) {
+	for _, level := range []byte{3, 8, 10, 11} {
 		m := machine.New(wire.Version)
 		boot := wire.AppendEntryWithMinVersion(level, nil, &wire.Entry{Replica: 1, Epoch: 1, Commands: []wire.Command{{Op: wire.Boot}}})
 		m.Apply([]raft.Entry{{Index: 1, Cmd: boot}})
 		var snapshot, backup bytes.Buffer
 		require.NoError(t, m.Snapshot()(&snapshot, nil))
-		_, save := m.BeginBackup()
+		_, save := m.Capture()
 		require.NoError(t, save(&backup, nil))
 		require.Equal(t, level, snapshot.Bytes()[0], "a replica that loads the snapshot would get another level")
-		require.Equal(t, append([]byte{want}, snapshot.Bytes()[1:]...), backup.Bytes())
+		require.Equal(t, snapshot.Bytes(), backup.Bytes())
 	}
 }

@@ -100,7 +100,7 @@ func (m *Machine) TakeIDBindings() map[uint64][16]byte {
 // Snapshot captures the state and returns a function that writes it. The function holds m.mu for one page of the lock
 // table at a time, so entries can be applied concurrently. With a nil writer it only discards the capture.
 func (m *Machine) Snapshot() func(io.Writer, <-chan struct{}) error {
-	_, write := m.capture(func(level byte) byte { return level }) // a replica takes its feature level from the version
+	_, write := m.Capture()
 	return func(w io.Writer, stop <-chan struct{}) error {
 		err := write(w, stop)
 		if err == nil && w != nil {
@@ -110,13 +110,9 @@ func (m *Machine) Snapshot() func(io.Writer, <-chan struct{}) error {
 	}
 }
 
-// BeginBackup is like Snapshot, but writes the version that wire.BackupLevel gives. It also returns the index of the
-// last entry in the captured state.
-func (m *Machine) BeginBackup() (applied uint64, write func(io.Writer, <-chan struct{}) error) {
-	return m.capture(wire.BackupLevel)
-}
-
-func (m *Machine) capture(versionAt func(level byte) byte) (applied uint64, write func(io.Writer, <-chan struct{}) error) {
+// Capture is like Snapshot, but does not count as the replica's own snapshot. It also returns the index of the last entry
+// in the captured state.
+func (m *Machine) Capture() (applied uint64, write func(io.Writer, <-chan struct{}) error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.HaltedLocked() != nil {
@@ -124,7 +120,7 @@ func (m *Machine) capture(versionAt func(level byte) byte) (applied uint64, writ
 		return m.applied, func(io.Writer, <-chan struct{}) error { return raft.ErrSnapshotCanceled }
 	}
 	head, c := m.fsm.BeginSnapshot()
-	version := versionAt(m.fsm.View().FeatureLevel())
+	version := m.fsm.View().FeatureLevel() // a replica that loads the snapshot takes its feature level from this
 	return m.applied, func(w io.Writer, stop <-chan struct{}) error {
 		defer m.Update(c.Close)
 		if w == nil {

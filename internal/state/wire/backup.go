@@ -19,16 +19,6 @@ const (
 	maxClusterNameLen = 1 << 10
 )
 
-// BackupLevel returns the snapshot version in which a backup stores the state of a group at the given feature level.
-// The tools of earlier releases verify a backup, so it is the oldest released version that loses nothing. The two
-// versions must have the same encoding.
-func BackupLevel(level byte) byte {
-	if level == 11 { // it adds a command, but no state
-		return level - 1
-	}
-	return level
-}
-
 // A BackupHead is the header of a backup.
 type BackupHead struct {
 	Cluster string // name of the cluster

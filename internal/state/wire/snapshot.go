@@ -96,7 +96,7 @@ type SnapshotWriter struct {
 	started bool
 }
 
-// NewSnapshotWriter returns a SnapshotWriter that writes to w. level must be SnapshotHead.Level, or its BackupLevel.
+// NewSnapshotWriter returns a SnapshotWriter that writes to w. level must be SnapshotHead.Level.
 func NewSnapshotWriter(w io.Writer, level byte) *SnapshotWriter {
 	return &SnapshotWriter{blocks: blockWriter{w: w}, level: level}
 }

@@ -98,7 +98,6 @@ func TestBackupUnderLoad(t *testing.T) {
 			}
 			s.Mu.Unlock()
 			state := want.View().Bytes()
-			state[0] = wire.BackupLevel(state[0])
 			require.Contains(t, w.String(), string(state), "it is not the state at any entry")
 			require.Equal(t, want.View().Token(), g.Token)
 		}
