@@ -54,14 +54,7 @@ var jobs = []job{
 	{latencyJob, (*bench).latency, true, "latency of a single caller at the leader and at a follower, beside a round trip plus fsync"},
 	{contendedJob, (*bench).contended, true, "hand-offs of one lock among 64 waiters"},
 	{lingerJob, (*bench).linger, true, "pairs per second with Linger, when no name moves between processes"},
-	{fastJob, (*bench).fast, true, "pairs per second and latency of the fast tier"},
-	{sharedJob, (*bench).shared, true, "pairs per second of shared locks"},
-	{countedJob, (*bench).counted, true, "pairs per second of counted locks"},
-	{severalJob, (*bench).several, true, "pairs per second of overlapping sets of names"},
-	{overloadJob, (*bench).overload, true, "throughput and expired sessions with 80,000 callers, beside 8,000"},
-	{costJob, (*bench).cost, false, "CPU cost of Node.Stats and of quotas"},
 	{groupsJob, (*bench).groups, false, "throughput and idle cost of 1 to 64 Raft groups"},
-	{memoryJob, (*bench).memory, false, "heap per held lock, up to two million locks"},
 	{listingJob, (*bench).listing, false, "time to read all locks page by page"},
 	{processesJob, (*bench).processes, false, "cost of an idle replica and of a lock; failover after the leader or a holder is killed"},
 	{slotsJob, (*bench).slots, false, "idle cost and memory of the fast tier; the pause when a slot's owner shuts down"},
@@ -70,7 +63,6 @@ var jobs = []job{
 	{spreadCostJob, (*bench).spreadCost, false, "CPU time and allocations for one key's restart and for one moved key, among 3,000 and 60,000 keys; runs only if -job names it"},
 	{cronJob, (*bench).cron, false, "log entries for one run of election.Cron, on 3 and 30 pods"},
 	{thinJob, (*bench).thin, false, "one caller in Python and one in Node, beside redis-py; needs node, redis-server and python3-redis"},
-	{returnJob, (*bench).returns, false, "the pause in grants when a replica returns far behind"},
 	{healingJob, (*bench).healing, false, "time until replicas that lost their disks vote again"},
 	{serviceJob, (*bench).service, false, "1,200 clients that hold two million locks: idle, at rising rates, overloaded, and while replicas are killed"},
 	{mixJob, (*bench).mix, false, "only the rising rates of service, in shorter offers, for tuning; left out if service runs"},
@@ -81,8 +73,6 @@ var jobs = []job{
 	{burstJob, (*bench).burst, false, "1,200 clients in 60 processes overload the machine: from a cold start, while more connect (also with priority for the replicas), and while the leader dies"},
 	{zonesJob, (*bench).zones, false, "acquire latency with a round trip of 10 ms between the replicas"},
 	{busyJob, (*bench).busy, false, "recovery when the leader is starved of CPU or its disk is slow; how much starvation a holder survives"},
-	{longHoldJob, (*bench).longHold, false, "starved holders keep their locks for ten minutes; runs only if -job names it"},
-	{piecesJob, (*bench).runPieces, false, "the state machine alone: applying entries, snapshots and watchers"},
 }
 
 func (b *bench) wants(name string) bool {

@@ -17,8 +17,7 @@ const library = "github.com/quorumlock/quorumlock"
 
 // built are programs that are compiled before the time begins to count.
 type built struct {
-	lean  program            // this program without the peers, for one replica in a process
-	tests map[string]program // the library's own benchmarks, by package
+	lean program // this program without the peers, for one replica in a process
 }
 
 // A program is what was compiled, or why it was not.
@@ -33,26 +32,17 @@ func (b *bench) build(ctx context.Context, dir string) {
 	if !b.has(quorumlockName) {
 		return
 	}
-	if b.wants(busyJob) || b.wants(longHoldJob) || b.wants(processesJob) || b.wants(slotsJob) || b.wants(returnJob) ||
+	if b.wants(busyJob) || b.wants(processesJob) || b.wants(slotsJob) ||
 		b.wants(healingJob) || b.wants(serviceJob) || b.wants(mixJob) || b.wants(coldJob) || b.wants(surgeJob) || b.wants(thinJob) ||
 		b.wants(holdJob) || b.wants(holdManyJob) || b.wants(burstJob) || b.wants(spreadJob) || b.wants(spreadCostJob) || b.wants(cronJob) {
 		fmt.Fprintln(b.progress, "compiling one replica")
-		b.built.lean = compile(ctx, filepath.Join(dir, "replica"), "build", "-tags=lean", library+"/bench")
-	}
-	if b.wants(piecesJob) {
-		fmt.Fprintln(b.progress, "compiling the library's benchmarks")
-		b.built.tests = make(map[string]program)
-		for _, p := range allPieces {
-			if _, ok := b.built.tests[p.pkg]; !ok {
-				b.built.tests[p.pkg] = compile(ctx, filepath.Join(dir, filepath.Base(p.pkg)+".test"), "test", "-c", library+p.pkg)
-			}
-		}
+		b.built.lean = compile(ctx, filepath.Join(dir, "replica"), "-tags=lean", library+"/bench")
 	}
 }
 
-// compile runs a command of the go tool that writes a program.
-func compile(ctx context.Context, path, command string, args ...string) program {
-	if _, err := output(ctx, ".", "go", append([]string{command, "-o", path}, args...)...); err != nil {
+// compile runs go build, which writes the program to path.
+func compile(ctx context.Context, path string, args ...string) program {
+	if _, err := output(ctx, ".", "go", append([]string{"build", "-o", path}, args...)...); err != nil {
 		return program{err: err}
 	}
 	return program{path: path}

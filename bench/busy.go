@@ -19,12 +19,8 @@ import (
 // and the ratio is the library's. Five busy processes overload a small machine, so that row has no latencies.
 const busyJob = "busy"
 
-// longHoldJob is the last step of busyJob, for as long as the goal says. It runs only if -job names it.
-const longHoldJob = "busy-hold"
-
 const (
-	wantBusy = 32               // goroutines for each processor, beside which a holder is to keep its lock,
-	wantHold = 10 * time.Minute // and for how long
+	wantBusy = 32 // goroutines for each processor, beside which a holder is to keep its lock
 
 	slowSync   = 50 * time.Millisecond // added to each sync of a slow disk
 	recoverBy  = 5 * time.Second       // when the others are to be back at recoverTo times their quiet p50
@@ -59,45 +55,39 @@ func (b *bench) busy(ctx context.Context) {
 	}
 	p := b.plan.busy
 	for _, n := range p.leader {
-		b.busyRow(ctx, busyJob, atBusyLeader(n), "", func(c *cluster) (map[string]float64, error) {
+		b.busyRow(ctx, atBusyLeader(n), "", func(c *cluster) (map[string]float64, error) {
 			return b.slowLeader(ctx, c, order{Do: "compute", Callers: n, For: p.busy})
 		})
 	}
 	if p.disk {
-		b.busyRow(ctx, busyJob, leaderDisk, withSlowDisk, func(c *cluster) (map[string]float64, error) {
+		b.busyRow(ctx, leaderDisk, withSlowDisk, func(c *cluster) (map[string]float64, error) {
 			return b.slowLeader(ctx, c, order{Do: "slow disk", For: p.busy})
 		})
 	}
 	for _, n := range p.all {
-		b.busyRow(ctx, busyJob, fmt.Sprintf("%d busy goroutines at each replica", n), "", func(c *cluster) (map[string]float64, error) {
+		b.busyRow(ctx, fmt.Sprintf("%d busy goroutines at each replica", n), "", func(c *cluster) (map[string]float64, error) {
 			return allBusy(ctx, c, n, p.flap)
 		})
 	}
 	for _, n := range p.holder {
-		if values := b.holdRow(ctx, busyJob, n, p.hold); values["replica_kept"]+values["client_kept"] == 0 {
+		if values := b.holdRow(ctx, n, p.hold); values["replica_kept"]+values["client_kept"] == 0 {
 			break
 		}
 	}
 }
 
-func (b *bench) longHold(ctx context.Context) {
-	if b.has(quorumlockName) {
-		b.holdRow(ctx, longHoldJob, wantBusy, wantHold)
-	}
-}
-
 // busyRow measures one row on a cluster of its own, since a replica that was slow is avoided for a while.
-func (b *bench) busyRow(ctx context.Context, job, where, with string, measure func(*cluster) (map[string]float64, error)) (values map[string]float64) {
+func (b *bench) busyRow(ctx context.Context, where, with string, measure func(*cluster) (map[string]float64, error)) (values map[string]float64) {
 	web, err := initialMembers(replicas)
 	var c *cluster
 	if err == nil {
-		c, err = b.startClusterWith(ctx, filepath.Join(job, where), with, web)
+		c, err = b.startClusterWith(ctx, filepath.Join(busyJob, where), with, web)
 	}
 	if err == nil {
 		defer c.end()
 		values, err = measure(c)
 	}
-	b.note(row{Job: job, System: quorumlockName, Where: where, Values: values}, err)
+	b.note(row{Job: busyJob, System: quorumlockName, Where: where, Values: values}, err)
 	return values
 }
 
@@ -145,8 +135,8 @@ func allBusy(ctx context.Context, c *cluster, n int, lasts time.Duration) (map[s
 }
 
 // holdRow has the leader and a client hold a strict lock each at the default TTL, while both are busy.
-func (b *bench) holdRow(ctx context.Context, job string, n int, lasts time.Duration) map[string]float64 {
-	return b.busyRow(ctx, job, fmt.Sprintf("%d busy goroutines at a holder", n), "", func(c *cluster) (map[string]float64, error) {
+func (b *bench) holdRow(ctx context.Context, n int, lasts time.Duration) map[string]float64 {
+	return b.busyRow(ctx, fmt.Sprintf("%d busy goroutines at a holder", n), "", func(c *cluster) (map[string]float64, error) {
 		leader, _, err := c.roles(ctx)
 		if err != nil {
 			return nil, err
@@ -161,7 +151,7 @@ func (b *bench) holdRow(ctx context.Context, job string, n int, lasts time.Durat
 		}
 		holders := &cluster{child: map[uint64]*child{0: client, leader: c.child[leader]}}
 		got, err := holders.askAll(ctx, func(id uint64) order {
-			return order{Do: "compute", Name: lockName(job, int(id)), Callers: n, For: lasts}
+			return order{Do: "compute", Name: lockName(busyJob, int(id)), Callers: n, For: lasts}
 		})
 		values := map[string]float64{"goroutines": float64(n), "for_s": lasts.Seconds()}
 		for role, id := range map[string]uint64{"replica_": leader, "client_": 0} {
@@ -195,9 +185,6 @@ func (rs *rows) busyFigures() (fs []figure) {
 		if limit, ok := limits[role]; ok {
 			fs = append(fs, figure{key: "busy_limit_" + role, what: "most busy goroutines beside which a " + role + " kept its lock",
 				value: limit, unit: "a processor", goal: least(wantBusy)})
-		}
-		for _, r := range rs.of(longHoldJob) {
-			fs = rs.plain(fs, "busy_hold_"+role, fmt.Sprintf("%s, a %s: locks kept for %v", r.Where, role, wantHold), "of 1", r.key(), role+"_kept", least(1))
 		}
 	}
 	return fs

@@ -44,15 +44,14 @@ func TestSummarizeTakesNoLastGoodWindowForARecovery(t *testing.T) {
 	require.Equal(t, lasts.Seconds(), summarize(calls, onset, time.Second, lasts)["strict_recovered_s"])
 }
 
-func TestLongHoldRunsOnlyIfNamed(t *testing.T) {
+func TestLongJobsRunOnlyIfNamed(t *testing.T) {
 	all, err := chosenJobs("")
 	require.NoError(t, err)
 	require.Contains(t, all, busyJob)
-	require.NotContains(t, all, longHoldJob)
 	require.NotContains(t, all, spreadJob)
-	named, err := chosenJobs(longHoldJob)
+	named, err := chosenJobs(spreadJob)
 	require.NoError(t, err)
-	require.Equal(t, []string{longHoldJob}, named)
+	require.Equal(t, []string{spreadJob}, named)
 }
 
 func TestBusySmoke(t *testing.T) {

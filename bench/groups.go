@@ -13,7 +13,7 @@ import (
 const groupsJob = "groups"
 
 func (b *bench) groups(ctx context.Context) {
-	for round := range b.plan.kindRounds {
+	for round := range b.plan.groupRounds {
 		for _, n := range b.plan.groups {
 			b.groupsTurn(ctx, n, round)
 		}

@@ -19,14 +19,13 @@ type load struct {
 	phase  atomic.Int32
 	window window
 	tally  []tally // one a caller, so that they do not share a counter
-	busy   func(error) bool
 }
 
 // A tally is what one caller saw while it was measured.
 type tally struct {
 	calls           int // acquires and releases that were done
 	acquires, pairs []time.Duration
-	errors, busy    int
+	errors          int
 	lastErr         error
 	_               [64]byte // its own cache line
 }
@@ -34,10 +33,8 @@ type tally struct {
 // A result is what all callers of a turn saw.
 type result struct {
 	perSecond       float64 // pairs: half of the calls that were done in the time
-	pairsDone       float64
-	spent           time.Duration // user time of this process while it was measured; 0 if unknown
 	acquires, pairs []time.Duration
-	errors, busy    int
+	errors          int
 	lastErr         error
 }
 
@@ -54,15 +51,13 @@ func (l *load) run(ctx context.Context, lockers []locker, names func(i int) name
 		callers.Go(func() { l.call(ctx, lk, cycles[i], &l.tally[i]) })
 	}
 	wait(ctx, warm)
-	began, before := time.Now(), userTimeSoFar()
+	began := time.Now()
 	l.phase.Store(measuring)
 	l.window.wait(ctx, d)
 	l.phase.Store(stopped)
-	took, spent := time.Since(began), userTimeSoFar()-before
+	took := time.Since(began)
 	callers.Wait()
-	r := l.sum(took)
-	r.spent = spent
-	return r
+	return l.sum(took)
 }
 
 func (l *load) call(ctx context.Context, lk locker, names nameCycle, t *tally) {
@@ -80,7 +75,8 @@ func (l *load) call(ctx context.Context, lk locker, names nameCycle, t *tally) {
 		switch {
 		case err != nil:
 			if measured {
-				l.count(t, err)
+				t.errors++
+				t.lastErr = err
 			}
 			wait(ctx, retryPause)
 		case measured:
@@ -96,15 +92,6 @@ func (l *load) call(ctx context.Context, lk locker, names nameCycle, t *tally) {
 // retryPause is what a caller that was refused waits before it tries again.
 const retryPause = 5 * time.Millisecond
 
-func (l *load) count(t *tally, err error) {
-	if l.busy != nil && l.busy(err) {
-		t.busy++
-		return
-	}
-	t.errors++
-	t.lastErr = err
-}
-
 func (l *load) sum(took time.Duration) (r result) {
 	calls := 0
 	for i := range l.tally {
@@ -113,20 +100,13 @@ func (l *load) sum(took time.Duration) (r result) {
 		r.pairs = append(r.pairs, t.pairs...)
 		calls += t.calls
 		r.errors += t.errors
-		r.busy += t.busy
 		if t.lastErr != nil {
 			r.lastErr = t.lastErr
 		}
 	}
 	// Many callers move in waves of acquires and of releases: halves even that out.
-	r.pairsDone = float64(calls) / 2
-	r.perSecond = r.pairsDone / took.Seconds()
+	r.perSecond = float64(calls) / 2 / took.Seconds()
 	return r
-}
-
-func userTimeSoFar() time.Duration {
-	spent, _ := userTime()
-	return spent
 }
 
 // wait lets a time pass, or ctx end.

@@ -35,7 +35,6 @@ var memberOrders = map[string]func(m *member, ctx context.Context, o order, valu
 	"line":    (*member).line,
 	"hold":    (*member).hold,
 	"free":    (*member).free,
-	"work":    (*member).work,
 	"burden":  (*member).burden,
 	"leave":   (*member).leave,
 	"call":    (*member).call,

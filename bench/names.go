@@ -32,9 +32,6 @@ func variedNames(prefix, job string, caller int) nameCycle {
 	return nameCycle{packed: strings.Join(names, ""), size: len(names[0])}
 }
 
-// singleName is for jobs in which callers must meet on a name, or in which all names take the same path.
-func singleName(name string) nameCycle { return nameCycle{packed: name, size: len(name)} }
-
 func (c *nameCycle) next() string {
 	if c.offset == len(c.packed) {
 		c.offset = 0

@@ -61,11 +61,11 @@ func TestEachCallerUses64NamesOfItsOwn(t *testing.T) {
 func TestACallersFastNamesSpreadOverAllSlots(t *testing.T) {
 	members, err := initialMembers(1)
 	require.NoError(t, err)
-	node, err := quorumlock.Open(nodeOptions(t.TempDir(), withNothing, 1, members, 1))
+	node, err := quorumlock.Open(nodeOptions(t.TempDir(), "", 1, members, 1))
 	require.NoError(t, err)
 	defer node.Close()
 	require.NoError(t, node.Ready(t.Context()))
-	names := variedNames(quorumlock.FastPrefix, fastJob, 0)
+	names := variedNames(quorumlock.FastPrefix, instancesJob, 0)
 	for range namesPerCaller {
 		_, err := node.TryAcquire(t.Context(), names.next())
 		require.NoError(t, err)

@@ -12,31 +12,22 @@ type plan struct {
 	short        bool
 	limit        time.Duration // for the whole run, compilation apart
 	rounds       int           // in each, every system has its turn
-	kindRounds   int           // the same, for locks that are not just exclusive
-	kindCallers  int
+	groupRounds  int           // the same, for each number of Raft groups
 	callers      []int
 	callersSet   bool          // by -callers, for all systems
 	turn         time.Duration // one system's turn with many callers
 	lone         time.Duration // with one caller, or one name
 	floor        time.Duration
-	sustained    int // callers; overload has ten times as many
-	overload     time.Duration
-	costLives    int // in each, the clusters are started anew
-	costRounds   int // in each of a life, every cluster has its turn
-	costCallers  int
-	costTurn     time.Duration
-	locks        []int         // held, in growing order
-	listed       []int         // the same, to be listed
+	listed       []int         // locks to be listed, in growing order
 	share        int           // locks that one replica of five processes holds
 	fast         int           // the same, of the fast tier
 	leave        time.Duration // how long the others work while an owner of slots shuts down
 	idle         time.Duration
-	groups       []int         // Raft groups
-	idleGroups   []int         // more of them, whose cost is the point
-	away, back   time.Duration // how long the others work without a replica, and with it back
-	deaths       int           // of leaders, and as many of holders
-	clients      int           // of the service, in so many processes
-	moreClients  int           // only at rest
+	groups       []int // Raft groups
+	idleGroups   []int // more of them, whose cost is the point
+	deaths       int   // of leaders, and as many of holders
+	clients      int   // of the service, in so many processes
+	moreClients  int   // only at rest
 	crowds       int
 	kept         int           // locks that they hold
 	keptInDeaths int           // the same, at most, while replicas die
@@ -59,9 +50,6 @@ type plan struct {
 	spread       spreadPlan
 	spreadCost   spreadCostPlan
 	cron         cronPlan
-	applies      string
-	watched      string // how many pairs are applied while some watch
-	once         string // how often the benchmarks of snapshots are run
 
 	replicasHavePriority bool // the processes of clients get a lower priority for the CPU
 
@@ -78,21 +66,20 @@ const wantLocks = 2_000_000
 
 func fullPlan() plan {
 	return plan{
-		limit: 60 * time.Minute, rounds: 3, kindRounds: 2, kindCallers: 512, callers: []int{1, 64, 512, 2000, 8000},
-		turn: 2 * time.Second, lone: 1500 * time.Millisecond, floor: 500 * time.Millisecond, sustained: sustainable, overload: 4 * time.Second,
-		costLives: 5, costRounds: 3, costCallers: goalCallers, costTurn: 400 * time.Millisecond,
-		locks: []int{100_000, wantLocks}, share: 100_000, fast: wantFast, leave: 2 * time.Second, idle: 5 * time.Second, groups: []int{1, 2, 4}, idleGroups: []int{16, 64}, away: 20 * time.Second, back: 5 * time.Second, deaths: 20,
+		limit: 60 * time.Minute, rounds: 3, groupRounds: 2, callers: []int{1, 64, 512, 2000, 8000},
+		turn: 2 * time.Second, lone: 1500 * time.Millisecond, floor: 500 * time.Millisecond,
+		share: 100_000, fast: wantFast, leave: 2 * time.Second, idle: 5 * time.Second, groups: []int{1, 2, 4}, idleGroups: []int{16, 64}, deaths: 20,
 		clients: wantClients, moreClients: 10_000, crowds: 4, kept: wantLocks, keptInDeaths: 100_000,
 		rate: wantOperations, rates: []float64{500, 2000, 4500, 9000, 13_500, wantOperations, 24_000, 32_000},
 		offer: 5 * time.Second, mixOffer: 2 * time.Second, recovery: 7 * time.Second, death: 12 * time.Second, hold: 10 * time.Second,
 		coldRate: 4500, surgeClients: 300, surgeRates: []float64{9000, 13_500, 18_000, 24_000, 32_000, 42_000, 56_000, 75_000}, zoneRate: 2700, zoneRounds: 5,
 		burstRate: wantOperations, burstCrowds: 60,
-		busy:       fullBusyPlan(),
-		healing:    fullHealingPlan(),
-		spread:     fullSpreadPlan(),
-		spreadCost: fullSpreadCostPlan(),
-		cron:       cronPlan{pods: []int{3, 30}, period: 12 * time.Second, periods: 8},
-		applies:    "1s", watched: "1000000x", once: "2x", listed: []int{20_000, 200_000, wantLocks},
+		busy:            fullBusyPlan(),
+		healing:         fullHealingPlan(),
+		spread:          fullSpreadPlan(),
+		spreadCost:      fullSpreadCostPlan(),
+		cron:            cronPlan{pods: []int{3, 30}, period: 12 * time.Second, periods: 8},
+		listed:          []int{20_000, 200_000, wantLocks},
 		instanceCallers: []int{replicas, fewInstanceCallers, goalCallers}, extraInstanceRounds: 8,
 		instanceWaiters: []int{replicas, fewInstanceCallers},
 		baselineRounds:  41, baselineTurn: 240 * time.Millisecond,
@@ -103,21 +90,20 @@ func fullPlan() plan {
 // those that take too long, smaller ones.
 func shortPlan() plan {
 	return plan{
-		short: true, limit: 6 * time.Minute, rounds: 2, kindRounds: 1, kindCallers: 512, callers: []int{512, 2000},
-		turn: 400 * time.Millisecond, lone: 250 * time.Millisecond, floor: 150 * time.Millisecond, sustained: sustainable, overload: 900 * time.Millisecond,
-		costLives: 1, costRounds: 3, costCallers: goalCallers, costTurn: 300 * time.Millisecond,
-		locks: []int{100_000}, share: 50_000, fast: 100_000, leave: time.Second, idle: 1200 * time.Millisecond, groups: []int{1, 4}, away: time.Second, back: 1200 * time.Millisecond, deaths: 1,
+		short: true, limit: 6 * time.Minute, rounds: 2, groupRounds: 1, callers: []int{512, 2000},
+		turn: 400 * time.Millisecond, lone: 250 * time.Millisecond, floor: 150 * time.Millisecond,
+		share: 50_000, fast: 100_000, leave: time.Second, idle: 1200 * time.Millisecond, groups: []int{1, 4}, deaths: 1,
 		clients: 60, moreClients: 120, crowds: 2, kept: 6000, keptInDeaths: 6000,
 		rate: 1200, rates: []float64{1200},
 		offer: 400 * time.Millisecond, mixOffer: 400 * time.Millisecond, recovery: 600 * time.Millisecond, death: 1500 * time.Millisecond, hold: time.Second,
 		coldRate: 1200, surgeClients: 20, surgeRates: []float64{1200}, zoneRate: 300, zoneRounds: 2,
 		burstRate: 1200, burstCrowds: 2,
-		busy:       shortBusyPlan(),
-		healing:    shortHealingPlan(),
-		spread:     shortSpreadPlan(),
-		spreadCost: shortSpreadCostPlan(),
-		cron:       cronPlan{pods: []int{3, 8}, period: 3 * time.Second, periods: 2},
-		applies:    "200000x", watched: "100000x", once: "1x", listed: []int{2000, 20_000},
+		busy:            shortBusyPlan(),
+		healing:         shortHealingPlan(),
+		spread:          shortSpreadPlan(),
+		spreadCost:      shortSpreadCostPlan(),
+		cron:            cronPlan{pods: []int{3, 8}, period: 3 * time.Second, periods: 2},
+		listed:          []int{2000, 20_000},
 		instanceCallers: []int{fewInstanceCallers, goalCallers},
 		instanceWaiters: []int{fewInstanceCallers},
 		baselineRounds:  7, baselineTurn: 150 * time.Millisecond,
@@ -143,29 +129,10 @@ func (p *plan) asks(system string, callers int) bool {
 	return !p.short || p.callersSet || system == etcdName || callers == slices.Max(p.callers)
 }
 
-// scaled says that a number of locks is not the one that the goal speaks of.
-func (p *plan) scaled(locks int) string {
-	if !p.short || locks != slices.Max(p.locks) || locks >= wantLocks {
-		return ""
-	}
-	return fmt.Sprintf("the largest size of -short; without it %d", wantLocks)
-}
-
 // counts says that deaths are fewer than the goal speaks of.
 func (p *plan) counts(deaths int) string {
 	if deaths >= 20 {
 		return ""
 	}
 	return fmt.Sprintf("%d deaths; without -short 20", deaths)
-}
-
-// wantBehind is the number of entries that the goal of returns speaks of.
-const wantBehind = 40_000
-
-// behind says that entries are fewer than the goal speaks of.
-func (p *plan) behind(entries float64) string {
-	if entries >= wantBehind {
-		return ""
-	}
-	return fmt.Sprintf("%.0f entries behind; the goal is of %d", entries, wantBehind)
 }

@@ -12,8 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 )
 
-// A quorumlockSystem is five replicas in this process, with default options and what
-// else they are measured with, each with its log on the disk.
+// A quorumlockSystem is five replicas in this process, with default options, each with its log on the disk.
 type quorumlockSystem struct {
 	nodes []*quorumlock.Node
 }
@@ -40,9 +39,6 @@ func startQuorumlock(ctx context.Context, o order) (*quorumlockSystem, error) {
 		if err := n.Ready(ctx); err != nil {
 			return nil, err
 		}
-		if o.With == withCounts || o.With == withBoth {
-			n.Stats()
-		}
 	}
 	return s, nil
 }
@@ -56,7 +52,6 @@ func nodeOptions(dir, with string, id uint64, members map[uint64]string, groups 
 		Cluster:   "bench",
 		Groups:    groups,
 	}
-	provide(with, &o)
 	if with == withSlowDisk {
 		slowDisk = probe.InstallSlowDisk(&o)
 	}

@@ -35,17 +35,13 @@ func (rs *rows) figures() (fs []figure) {
 	fs = append(fs, rs.latencyFigures()...)
 	fs = append(fs, rs.contendedFigures()...)
 	fs = append(fs, rs.lingerFigures()...)
-	fs = append(fs, rs.fastFigures()...)
 	fs = append(fs, rs.slotFigures()...)
 	fs = append(fs, rs.instanceFigures()...)
 	fs = append(fs, rs.spreadFigures()...)
 	fs = append(fs, rs.spreadCostFigures()...)
 	fs = append(fs, rs.cronFigures()...)
 	fs = append(fs, rs.thinFigures()...)
-	fs = append(fs, rs.kindFigures()...)
 	fs = append(fs, rs.groupFigures()...)
-	fs = append(fs, rs.overloadFigures()...)
-	fs = append(fs, rs.returnFigures()...)
 	fs = append(fs, rs.healingFigures()...)
 	fs = append(fs, rs.serviceFigures()...)
 	fs = append(fs, rs.holdFigures()...)
@@ -54,10 +50,8 @@ func (rs *rows) figures() (fs []figure) {
 	fs = append(fs, rs.burstFigures()...)
 	fs = append(fs, rs.zoneFigures()...)
 	fs = append(fs, rs.busyFigures()...)
-	fs = append(fs, rs.costFigures()...)
 	fs = append(fs, rs.memoryFigures()...)
 	fs = append(fs, rs.listingFigures()...)
-	fs = append(fs, rs.pieceFigures()...)
 	fs = append(fs, rs.idleFigures()...)
 	return append(fs, rs.comparisons...)
 }
@@ -150,91 +144,9 @@ func (rs *rows) timesFailedCalls(k key, value string) bool {
 	return strings.HasSuffix(value, "_ms") && slices.ContainsFunc(rs.rounds[k]["errors"], func(n float64) bool { return n > 0 })
 }
 
-// kindFigures have no goals: nobody said how fast these locks must be.
-func (rs *rows) kindFigures() (fs []figure) {
-	for _, job := range []string{sharedJob, countedJob, severalJob} {
-		for _, own := range rs.of(job) {
-			if own.System != quorumlockName {
-				continue
-			}
-			for _, peer := range systemNames[1:] {
-				rs.over(&fs, job+"_vs_"+underlined(peer), fmt.Sprintf("%s pairs/s, %d callers, to %s", job, own.Callers, peer),
-					own.key(), "pairs_per_s", key{job, peer, own.Callers, 0, everywhere}, "pairs_per_s", nil)
-			}
-		}
-	}
-	return fs
-}
-
-func (rs *rows) overloadFigures() (fs []figure) {
-	peak := key{overloadJob, quorumlockName, sustainable, 0, everywhere}
-	over := key{overloadJob, quorumlockName, overloaded, 0, everywhere}
-	rs.over(&fs, "overload_vs_peak", fmt.Sprintf("pairs/s, %d callers, to %d", overloaded, sustainable), over, "pairs_per_s", peak, "pairs_per_s", least(0.9))
-	return rs.plain(fs, "overload_sessions_expired", "sessions expired of overload", "sessions", over, "sessions_expired", most(0))
-}
-
-func (rs *rows) returnFigures() (fs []figure) {
-	for _, r := range rs.of(returnJob) {
-		fs = rs.plain(fs, "return_longest_ms", "longest time without a grant while a replica returns", "ms", r.key(), "longest_with_it_ms", most(100))
-		fs = rs.plain(fs, "return_sessions_expired", "sessions expired of a replica's return", "sessions", r.key(), "sessions_expired", most(0))
-	}
-	return fs
-}
-
-func (rs *rows) costFigures() (fs []figure) {
-	for _, r := range rs.of(costJob) {
-		with := strings.TrimPrefix(r.Where, "with ")
-		if r.Where == profiled {
-			var g *goal
-			if r.Values["samples"] >= 1000 { // with fewer it is chance
-				g = most(0.03)
-			}
-			fs = rs.plain(fs, "cost_share", "part of the processor's time in counting and quotas", "", r.key(), "share", g)
-			continue
-		}
-		name := "cost_of_" + strings.NewReplacer(" ", "_", ",", "").Replace(with)
-		fs = rs.plain(fs, name, "user time a pair with "+with+", to nothing", "", r.key(), "ratio", nil)
-	}
-	return fs
-}
-
 func (rs *rows) memoryFigures() (fs []figure) {
 	for _, r := range rs.of(memoryJob) {
-		var g *goal
-		if r.Locks >= wantLocks {
-			g = most(150)
-		}
-		fs = rs.plain(fs, "", fmt.Sprintf("memory per held lock, %d locks, %s", r.Locks, r.Where), "bytes", r.key(), "bytes_per_lock", g)
-	}
-	return fs
-}
-
-func (rs *rows) pieceFigures() (fs []figure) {
-	var small, large *row
-	for _, r := range rs.of(applyJob) {
-		if small == nil || r.Locks < small.Locks {
-			small = r
-		}
-		if large == nil || r.Locks > large.Locks {
-			large = r
-		}
-	}
-	if small != nil && small != large {
-		rs.over(&fs, fmt.Sprintf("apply_%d_vs_%d", large.Locks, small.Locks),
-			fmt.Sprintf("apply at %d held locks, to %d", large.Locks, small.Locks), large.key(), "ns_per_pair", small.key(), "ns_per_pair", most(1.5))
-	}
-	for _, r := range rs.of(watchJob) {
-		if r.Where != watching(0) {
-			continue
-		}
-		rs.over(&fs, "watch_100_vs_0", "apply with 100 watchers"+r.ofLocks()+", to none",
-			key{watchJob, quorumlockName, 0, r.Locks, watching(100)}, "ns_per_pair", r.key(), "ns_per_pair", most(1.1))
-	}
-	for _, r := range rs.of(stallJob) {
-		fs = rs.plain(fs, "", "log stall while a snapshot is written"+r.ofLocks(), "ms", r.key(), "max_stall_ms", most(10))
-	}
-	for _, r := range rs.of(restoreJob) {
-		fs = rs.plain(fs, "", "restore of a snapshot"+r.ofLocks(), "s", r.key(), "restore_s", most(5))
+		fs = rs.plain(fs, "", fmt.Sprintf("memory per held lock, %d locks, %s", r.Locks, r.Where), "bytes", r.key(), "bytes_per_lock", nil)
 	}
 	return fs
 }

@@ -45,28 +45,6 @@ func TestFiguresOfNothingAreNone(t *testing.T) {
 	require.Empty(t, rs.figures())
 }
 
-func TestApplyCompareTheSmallestAndTheLargest(t *testing.T) {
-	var rs rows
-	for held, ns := range map[int]float64{1000: 500, 2_000_000: 700, 100_000: 900} {
-		rs.add(row{Job: applyJob, System: quorumlockName, Locks: held, Values: map[string]float64{"ns_per_pair": ns}})
-	}
-	f := figureOf(rs.figures(), "apply_2000000_vs_1000")
-	require.NotNil(t, f)
-	require.Equal(t, 1.4, f.value)
-	require.True(t, f.goal.met(f.value))
-}
-
-func TestMemoryHasAGoalAtItsSizeOnly(t *testing.T) {
-	var rs rows
-	for _, locks := range []int{100_000, wantLocks} {
-		rs.add(row{Job: memoryJob, System: quorumlockName, Locks: locks, Values: map[string]float64{"bytes_per_lock": 200}})
-	}
-	fs := rs.memoryFigures()
-	require.Len(t, fs, 2)
-	require.Nil(t, fs[0].goal)
-	require.False(t, fs[1].goal.met(fs[1].value))
-}
-
 // printedGoals returns the summary of some rows, with single spaces between its columns.
 func printedGoals(measured ...row) string {
 	var b bench

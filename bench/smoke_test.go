@@ -29,21 +29,18 @@ func tiny(t *testing.T, systems []string, jobs ...string) *bench {
 	p := shortPlan()
 	p.limit, p.rounds, p.callers = 5*time.Minute, 1, []int{10} // a busy machine takes longer
 	p.turn, p.lone, p.floor = 300*time.Millisecond, 300*time.Millisecond, 20*time.Millisecond
-	p.costRounds, p.costCallers, p.costTurn = 1, 50, 200*time.Millisecond
-	p.locks, p.kindCallers = []int{weighedLocks}, 2*countedPerName
 	return &bench{plan: p, systems: systems, jobs: jobs, dir: t.TempDir(), progress: t.Output()}
 }
 
 func TestSmoke(t *testing.T) {
 	testenv.Exclusive(t)
-	b := tiny(t, []string{quorumlockName}, pairsJob, latencyJob, contendedJob, lingerJob, fastJob, sharedJob, countedJob, severalJob, groupsJob, memoryJob)
+	b := tiny(t, []string{quorumlockName}, pairsJob, latencyJob, contendedJob, lingerJob, groupsJob)
 	b.run(t.Context())
 	require.Empty(t, b.missing)
 	require.Empty(t, b.rows.invalid)
 	require.Empty(t, b.running, "every child is ended")
 	for job, value := range map[string]string{
-		fastJob: "pairs_per_s", sharedJob: "pairs_per_s", countedJob: "pairs_per_s", severalJob: "pairs_per_s", groupsJob: "idle_heap_mb",
-		pairsJob: "pairs_per_s", latencyJob: "p50_ms", contendedJob: "entries_per_handoff", lingerJob: "pairs_per_s", memoryJob: "bytes_per_lock",
+		pairsJob: "pairs_per_s", latencyJob: "p50_ms", contendedJob: "entries_per_handoff", lingerJob: "pairs_per_s", groupsJob: "idle_heap_mb",
 	} {
 		found := b.rows.of(job)
 		require.NotEmpty(t, found, job)
@@ -56,25 +53,6 @@ func TestSmoke(t *testing.T) {
 	require.NotNil(t, figureOf(fs, "p50_leader_vs_floor"))
 	require.NotNil(t, figureOf(fs, "handoff_p50_vs_one_caller"))
 	require.Nil(t, figureOf(fs, "handoffs_vs_etcd"), "etcd did not take part")
-}
-
-func TestReturnSmoke(t *testing.T) {
-	testenv.Exclusive(t)
-	b := tiny(t, []string{quorumlockName}, returnJob)
-	b.plan.away, b.plan.back = 300*time.Millisecond, 300*time.Millisecond
-	var err error
-	b.built.lean.path, err = os.Executable()
-	require.NoError(t, err)
-	b.run(t.Context())
-	require.Empty(t, b.missing)
-	found := b.rows.of(returnJob)
-	require.Len(t, found, 1)
-	for _, value := range []string{"entries_behind", "caught_up_s", "longest_with_it_ms", "longest_without_it_ms"} {
-		require.Positive(t, found[0].Values[value], value)
-	}
-	require.NotEmpty(t, found[0].Note, "too few entries for the goal")
-	require.NotNil(t, figureOf(b.rows.figures(), "return_longest_ms"))
-	require.NotNil(t, figureOf(b.rows.figures(), "return_sessions_expired"))
 }
 
 func TestServiceSmoke(t *testing.T) {
@@ -142,36 +120,18 @@ func diskDir(t *testing.T) string {
 func TestProgram(t *testing.T) {
 	t.Parallel()
 	disk := diskDir(t)
-	b := tiny(t, []string{quorumlockName}, overloadJob, processesJob)
-	b.plan.sustained, b.plan.overload = 10, 200*time.Millisecond
+	b := tiny(t, []string{quorumlockName}, processesJob)
 	b.plan.idle, b.plan.share, b.plan.deaths = 200*time.Millisecond, weighedLocks, 1
 	var out strings.Builder
 	require.Equal(t, exitOK, b.execute(settings{dir: disk}, &out, t.Output()))
 	require.Empty(t, b.missing)
-	for _, job := range []string{overloadJob, idleJob, memoryJob, leaderDeathJob, holderDeathJob} {
+	for _, job := range []string{idleJob, memoryJob, leaderDeathJob, holderDeathJob} {
 		require.NotEmpty(t, b.rows.of(job), job)
 	}
+	for _, r := range b.rows.of(memoryJob) {
+		require.Positive(t, r.Values["bytes_per_lock"], r.Where)
+	}
 	require.Contains(t, out.String(), "Ratios and goals")
-}
-
-func TestCostSmoke(t *testing.T) {
-	testenv.Exclusive(t)
-	if _, ok := userTime(); !ok {
-		t.Skip("no processor time is told here")
-	}
-	b := tiny(t, []string{quorumlockName}, costJob)
-	b.run(t.Context())
-	require.Empty(t, b.missing)
-	for _, r := range b.rows.of(costJob) {
-		if r.Where == profiled {
-			require.Positive(t, r.Values["samples"])
-			continue
-		}
-		require.Positive(t, r.Values["user_us_per_pair"], r.Where)
-		require.Equal(t, r.Where != "with "+withNothing, r.Values["ratio"] > 0, r.Where)
-	}
-	require.NotNil(t, figureOf(b.rows.figures(), "cost_of_counting_and_quotas"))
-	require.Nil(t, figureOf(b.rows.figures(), "cost_of_counting"), "not with -short")
 }
 
 func TestPeersSmoke(t *testing.T) {
@@ -181,14 +141,9 @@ func TestPeersSmoke(t *testing.T) {
 			if _, err := exec.LookPath("redis-server"); err != nil && name != etcdName {
 				t.Skip("redis-server is not installed: Debian's package redis-server has it")
 			}
-			b := tiny(t, []string{name}, pairsJob, sharedJob)
-			b.plan.kindCallers = readersPerName
+			b := tiny(t, []string{name}, pairsJob)
 			b.run(t.Context())
 			require.Empty(t, b.missing)
-			for _, r := range b.rows.of(sharedJob) {
-				require.Positive(t, r.Values["pairs_per_s"])
-				require.Zero(t, r.Values["errors"])
-			}
 			require.Positive(t, b.rows.of(pairsJob)[0].Values["pairs_per_s"])
 			require.Zero(t, b.rows.of(pairsJob)[0].Values["errors"])
 		})

@@ -75,12 +75,11 @@ func TestExtremes(t *testing.T) {
 func TestHalfOfTheCallsArePairs(t *testing.T) {
 	l := &load{tally: []tally{
 		{calls: 3, acquires: make([]time.Duration, 2), pairs: make([]time.Duration, 1), errors: 1},
-		{calls: 5, acquires: make([]time.Duration, 2), pairs: make([]time.Duration, 3), busy: 2},
+		{calls: 5, acquires: make([]time.Duration, 2), pairs: make([]time.Duration, 3)},
 	}}
 	r := l.sum(2 * time.Second)
 	require.Equal(t, 2.0, r.perSecond)
 	require.Len(t, r.acquires, 4)
 	require.Len(t, r.pairs, 4)
 	require.Equal(t, 1, r.errors)
-	require.Equal(t, 2, r.busy)
 }
