@@ -16,11 +16,6 @@ type baseline struct {
 	lean    string // see built.lean
 }
 
-// waitersSource has an order that the benchmark lacks up to release afb84e41.
-//
-//go:embed instances_waiters.go
-var waitersSource []byte
-
 // spreadCostSource has orders that the benchmark lacks up to release d59d7776.
 //
 //go:embed spread_cost_process.go
@@ -59,13 +54,8 @@ func buildRevision(ctx context.Context, repository, commit, tree string) (*basel
 	if _, err := output(ctx, tree, "tar", "-xf", archive); err != nil {
 		return nil, err
 	}
-	if err := os.WriteFile(filepath.Join(tree, "bench", "instances_waiters.go"), waitersSource, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(tree, "bench", "spread_cost_process.go"), spreadCostSource, 0o600); err != nil {
 		return nil, err
-	}
-	if _, err := os.Stat(filepath.Join(tree, "bench", "spread_process.go")); err == nil { // earlier releases have no spreads
-		if err := os.WriteFile(filepath.Join(tree, "bench", "spread_cost_process.go"), spreadCostSource, 0o600); err != nil {
-			return nil, err
-		}
 	}
 	built := &baseline{program: filepath.Join(tree, "full"), lean: filepath.Join(tree, "lean")}
 	if _, err := output(ctx, tree, "go", "build", "-o", built.program, "./bench"); err != nil {

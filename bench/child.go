@@ -113,9 +113,6 @@ func (c *child) ask(ctx context.Context, o order) (reply, error) {
 	}
 	select {
 	case r := <-c.replies:
-		if r.Error == errUnknownOrder.Error() {
-			return r, fmt.Errorf("%s: %w", o.Do, errUnknownOrder)
-		}
 		if r.Error != "" {
 			return r, fmt.Errorf("%s: %s", o.Do, r.Error)
 		}

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 )
@@ -190,11 +189,7 @@ func (b *bench) handOffHeadline(d deployment, callers int) headline {
 		name: fmt.Sprint("instances_handoffs_", callers), what: fmt.Sprintf("%d waiters in five processes with Discover", callers),
 		row: handOffRow(callers), values: []comparedValue{{name: "handoffs_per_s"}},
 		turn: func(ctx context.Context) (map[string]float64, error) {
-			values, err := d.handOffs(ctx, b.plan.shortTurn(order{Callers: callers}))
-			if errors.Is(err, errUnknownOrder) {
-				return nil, errors.New("the program lacks this turn; pass its git revision as -baseline")
-			}
-			return values, err
+			return d.handOffs(ctx, b.plan.shortTurn(order{Callers: callers}))
 		},
 	}
 }

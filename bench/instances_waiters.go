@@ -7,13 +7,8 @@ import (
 	"time"
 )
 
-// This file is also compiled into the benchmark of an earlier release: see buildRevision. So it registers its own order,
-// and uses only what that benchmark declares too.
-
 // waitOrder makes callers of one process compete for a lock with those of the other processes.
 const waitOrder = "wait in line"
-
-func init() { timedOrders[waitOrder] = waitTurn }
 
 // waitTurn lets o.Callers callers take and release the lock o.Name, from o.At until o.Warm and o.For have passed. For each
 // hold, it adds two values to r.Times: when the lock was granted, and when the release began. Both count from o.At.

@@ -12,8 +12,6 @@ import (
 	"time"
 )
 
-var errUnknownOrder = errors.New("unknown order")
-
 // A host is a child's side: it carries out orders, one at a time.
 type host struct {
 	sys    system
@@ -93,7 +91,7 @@ func (h *host) do(ctx context.Context, o order, r *reply) error {
 		}
 		return f(h.member, ctx, o, r.Values)
 	}
-	return errUnknownOrder
+	return errors.New("unknown order")
 }
 
 // timedOrders are the orders to a whole system whose reply has more than values, such as the time of each call, by name.
@@ -102,6 +100,7 @@ var timedOrders = map[string]func(ctx context.Context, s system, o order, r *rep
 	"connect":   connectTurn,
 	"first use": firstUseTurn,
 	"take":      takeTurn,
+	waitOrder:   waitTurn,
 
 	"pod report": podReportTurn,
 	"pod stop":   podStopTurn,
