@@ -19,9 +19,10 @@ runs:
         path: |
           ~/.cache/go-build
           ~/.cache/golangci-lint
+          ~/.cache/quorumlock/golangci-lint-*
           ~/.cache/quorumlock-apicheck
           ~/go/pkg/mod
-        key: ${{ github.job }}-${{ hashFiles('**/go.sum') }}
+        key: ${{ github.job }}-${{ hashFiles('**/go.sum', '.ci/lint') }}
         restore-keys: ${{ github.job }}-
     - uses: mamba-org/setup-micromamba@v3
       with:
