@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 from quorumlock import Client, ClosedError, InvalidError, LostError
+from quorumlock._response import read_response
 from service import GRANT, LEASE, PATIENCE, ServiceTest
 
 
@@ -211,6 +212,50 @@ class CallerTest(ServiceTest):
                 signal.signal(signal.SIGUSR1, mock.Mock(side_effect=error))
                 self.assertRaisesRegex(type(error), str(error), self.use)
                 self.await_calls("Release")
+
+    def test_error_of_a_signal_handler_ends_the_wait_for_a_chunk(self) -> None:
+        socket = mock.Mock()
+        socket.receive.side_effect = [b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", ValueError("time is up")]
+        self.assertRaisesRegex(ValueError, "time is up", read_response, socket, PATIENCE)
+
+    def test_keyboard_interrupt_is_not_lost_at_any_line_of_a_response(self) -> None:
+        def interrupted_at(line: int) -> bool:
+            lines = itertools.count()
+
+            def trace(frame, event, _):
+                if event == "line" and next(lines) == line:
+                    raise KeyboardInterrupt
+                return trace if frame.f_globals["__name__"] in ("http.client", "quorumlock._response") else None
+
+            self.script["Describe"] = [{"lock": {"name": str(line), "limit": line, "holders": [], "waiters": []}}]
+            sys.settrace(trace)
+            try:
+                lock = self.client.describe("a")
+            except KeyboardInterrupt:
+                self.await_calls("Describe", line + 1)
+                return True
+            finally:
+                sys.settrace(None)
+            self.assertLessEqual(next(lines), line, "the interrupt was lost")
+            self.assertEqual(lock.limit, line, "it is the answer to an interrupted call")
+            return False
+
+        self.assertGreater(len(list(itertools.takewhile(interrupted_at, itertools.count()))), 50)
+
+    def test_process_exits_amid_the_response_to_a_renewal(self) -> None:
+        over = threading.Event()
+        self.addCleanup(over.set)
+        self.script["KeepAlive"] = [[b"HTTP/1.1 200 OK\r\n", lambda: over.wait(2 * PATIENCE) and b""]] * 10
+        self.script["Release"] = [lambda: self.await_calls("KeepAlive") or {}]
+        program = """
+            import sys, quorumlock
+            with quorumlock.Client(sys.argv[1]).lock("a") as hold:
+                session = hold._claim._session
+                session.lease.due = session.lease._next_hedge = 0
+                session.alarm.wake_by(0)
+        """
+        self.run_program(program)
+        self.assertTrue(self.sent("KeepAlive"))
 
     def test_pickle_says_what_to_do(self) -> None:
         client = self.new_client(bearer_token="secret")

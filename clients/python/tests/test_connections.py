@@ -8,6 +8,7 @@ import subprocess
 import tempfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime, timezone
 from unittest import mock
 
 from quorumlock import Client, UnavailableError, _clock
@@ -53,23 +54,40 @@ class ConnectionTest(ServiceTest):
 
     def test_malformed_responses(self) -> None:
         for raw, message in [
-            (b"220 ready\r\n\r\n", "not HTTP/1.1"),
+            (b"220 ready\r\n\r\n", "not valid HTTP/1.1: BadStatusLine"),
+            (b"", "closed before the end"),
+            (OK, "closed before the end"),
+            (OK + SIZED[:10], "closed before the end"),
+            (OK + b"Content-Length: %d\r\n\r\n" % 2**70, "closed before the end"),
             (OK + SIZED[:-1], "closed before the end"),
             (OK + CHUNKED[:-2], "closed before the end"),
             (OK + b"Content-Length: -1\r\n\r\n", "invalid Content-Length"),
             (OK + b"Content-Length: 1\r\n" + SIZED, "invalid Content-Length"),
-            (OK + CHUNKED.replace(b"5;", b"-5;"), "invalid chunk size"),
-            (OK + CHUNKED.replace(b"5;", b"4;"), "exceeds its size"),
-            (OK + b"a" * 100_000, "header of more than"),
+            (OK + CHUNKED.replace(b"5;", b"-5;"), "invalid chunk size|not valid HTTP/1.1: IncompleteRead"),
+            (OK + CHUNKED.replace(b"5;", b"4;"), "not valid HTTP/1.1: IncompleteRead"),
+            (OK + b"a" * 100_000, "not valid HTTP/1.1: LineTooLong"),
             (OK + b"\r\n" + b" " * 300_000, "has more than"),
+            (b"HTTP/1.1 103 Early Hints\r\n\r\n" * 10_000, "has more than"),
         ]:
             with (
-                self.subTest(message),
+                self.subTest(raw[:60]),
                 mock.patch("quorumlock._transport.sleep", lambda _: self.suspend(15)),
-                mock.patch("quorumlock._http.MAX_RESPONSE", 200_000),
+                mock.patch("quorumlock._response.MAX_RESPONSE", 200_000),
             ):
                 self.script["Describe"] = [[raw, HANG_UP]]
                 self.assertRaisesRegex(UnavailableError, message, self.client.describe, "a")
+
+    def test_call_whose_response_is_cut_off_may_have_worked(self) -> None:
+        self.script["ClaimTick"] = [[OK, HANG_UP], {"claimed": False}]
+        self.assertRaisesRegex(UnavailableError, "answer was lost", self.client.claim_time, "job", datetime.now(timezone.utc))
+
+    def test_proxy_of_the_environment_is_not_used(self) -> None:
+        with socket.socket() as refusing:
+            refusing.bind(("127.0.0.1", 0))
+            proxy = f"http://127.0.0.1:{refusing.getsockname()[1]}"
+            with mock.patch.dict("os.environ", http_proxy=proxy, HTTP_PROXY=proxy, no_proxy="", NO_PROXY=""):
+                self.client = self.new_client()
+                self.assertEqual(self.use(timeout=0).token, TOKEN)
 
     def test_timeout_covers_the_whole_response(self) -> None:
         over = threading.Event()

@@ -9,8 +9,8 @@ from urllib.parse import SplitResult
 
 from ._addresses import Addresses
 from ._clock import now
-from ._http import Response
 from ._reserve import Reserve
+from ._response import Response, read_response
 from ._socket import NetworkError, Socket
 
 MAX_IDLE_CONNECTIONS = 32
@@ -75,7 +75,7 @@ class Replica:
         self._latest = connection.address
         try:
             connection.send(request.encode(), deadline)
-            response = Response(connection, deadline)
+            response = read_response(connection, deadline)
         except BaseException:
             self._discard(connection)
             self.move_on(connection.address)  # the idle ones are likely to be dead too
