@@ -34,7 +34,7 @@ class Addresses {
     }
     const error = await this.#pending;
     if (!this.#known.length) throw error ?? new Error(`${host} has no address`);
-    return [...this.#known].sort((a, b) => this.#failed.indexOf(a.address) - this.#failed.indexOf(b.address));
+    return this.#known.toSorted((a, b) => this.#failed.indexOf(a.address) - this.#failed.indexOf(b.address));
   }
 
   /** @param {string} host @param {LookupOptions} options @returns {Promise<Error | null>} */

@@ -6,7 +6,7 @@ const { findDetail } = require("./detail.cjs");
 const { DeniedError, InvalidError, RefusedError, UnavailableError } = require("./errors.cjs");
 const { Failure } = require("./failure.cjs");
 
-/** @import { Response } from "./response.cjs" */
+/** @import { Response } from "./exchange.cjs" */
 /** @import { Json } from "./transport.cjs" */
 
 const REFUSALS = ["failed_precondition", "not_found", "resource_exhausted"];
@@ -47,7 +47,7 @@ const hasEmptyAnswer = (method) => IS_ANSWER[method] === isAny;
  * @returns {{body: Json, reason: string}}
  */
 function decode(method, response, expect, verified) {
-  const [status, raw] = [response.status, response.text()];
+  const { status, text: raw } = response;
   const body = parseObject(raw);
   if (status === 200) {
     if (body && IS_ANSWER[method](body)) return { body, reason: "" };

@@ -151,9 +151,9 @@ class Transport {
   /** @param {number} timeout */
   #headers(timeout) {
     const early = Math.ceil(timeout - Math.min(timeout / 10, 100)); // so that the replica can still say why it failed
-    const headers = `Content-Type: application/json\r\nConnect-Protocol-Version: 1\r\nConnect-Timeout-Ms: ${early}\r\n`;
+    const headers = { "Content-Type": "application/json", "Connect-Protocol-Version": "1", "Connect-Timeout-Ms": String(early) };
     try {
-      return this.#bearerToken ? `${headers}Authorization: ${bearer(this.#bearerToken())}\r\n` : headers;
+      return this.#bearerToken ? { ...headers, Authorization: bearer(this.#bearerToken()) } : headers;
     } catch (cause) {
       throw new DeniedError(`the bearerToken function failed: ${cause}`, { cause });
     }

@@ -32,8 +32,8 @@ test("the address of an unavailable server comes last", async (t) => {
   const other = { address: "127.0.0.2", family: 4 };
   t.mock.method(dns, "lookup", (host, options, done) => done(null, [LOOPBACK, other]));
   // Not every system has a second loopback address, so all connections go to the first.
-  const [connect, chosen] = [net.connect, []];
-  t.mock.method(net, "connect", (options) => {
+  const [connect, chosen] = [net.createConnection, []];
+  t.mock.method(net, "createConnection", (options) => {
     const lookup = (host, hints, done) => options.lookup(host, hints, (error, all) => chosen.push(all[0]) && done(error, [LOOPBACK]));
     return connect({ ...options, lookup });
   });

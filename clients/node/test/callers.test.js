@@ -50,6 +50,22 @@ test("a hold keeps the process alive, and an open client does not", async (t) =>
   assert.equal(await node(t, ["--input-type=module", "-e", program, url]), "LostError\ngranted\n");
 });
 
+test("an unanswered renewal does not keep the process alive", async (t) => {
+  const { url, script, sent, called } = await serve(t);
+  script.KeepAlive = Array(100).fill(never);
+  script.Describe = [() => called("KeepAlive").then(() => ({ lock: { holders: [], waiters: [] } }))];
+  const program = `
+    const { suspend } = require("./clock.cjs");
+    const client = new (require("quorumlock").Client)(process.argv[1]);
+    client.lock("a", async () => {
+      const renewing = client.describe("a");
+      await client.lock("b", () => {}); // leaves an idle connection
+      await suspend(${GRANT.lease_ms / 2}, renewing);
+    });`;
+  await node(t, ["-e", program, url], { timeout: 30_000 });
+  assert.ok(sent("Acquire", "socket").includes(sent("KeepAlive", "socket")[0]), "the renewal has taken a connection from the pool");
+});
+
 test("a connection to the second address of a name does not keep the process alive", async (t) => {
   const { url } = await serve(t);
   const program = `

@@ -3,14 +3,14 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import http from "node:http";
 import net from "node:net";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import tls from "node:tls";
 import { advance, suspend } from "./clock.cjs";
 import { Client } from "quorumlock";
-import { GRANT, HERE, LEASE, never, serve } from "./service.js";
+import { GRANT, HERE, LEASE, never, NO_SESSION, node, serve } from "./service.js";
 
 const BODY = JSON.stringify({ lock: { holders: [{ client: "zoë", token: "1", mode: "MODE_SHARED" }], waiters: [] } });
 const SIZE = Buffer.byteLength(BODY);
@@ -23,7 +23,7 @@ const holderOf = async (client) => (await client.describe("a")).holders[0].clien
 // nock 15 builds this URL for each connection, and crashes the process if it is invalid.
 test("the host of a connection is valid in a URL", async (t) => {
   const { url, use } = await serve(t);
-  const connect = t.mock.method(net, "connect");
+  const connect = t.mock.method(net, "createConnection");
   await use();
   const { host, port } = connect.mock.calls[0].arguments[0];
   assert.equal(new URL(`http://${host}:${port}`).origin, url);
@@ -61,18 +61,6 @@ for (const [name, response, reused, end] of [
   });
 }
 
-test("the host is the default server name for TLS", async (t) => {
-  const names = [];
-  const server = tls.createServer({ SNICallback: (name, done) => done(null, void names.push(name)) });
-  await once(server.listen(0, "127.0.0.1"), "listening");
-  t.after(() => server.close());
-  for (const servername of [undefined, "", "other"]) {
-    const client = new Client(`https://localhost:${server.address().port}`, { tls: { servername } });
-    await assert.rejects(client.describe("a"), { name: "UnavailableError" }); // the server has no certificate
-  }
-  assert.deepEqual(names, ["localhost", "other"]);
-});
-
 test("a response larger than one read", async (t) => {
   const { client, script } = await serve(t);
   const holder = "ë".repeat(1 << 20);
@@ -91,6 +79,7 @@ test("a broken response is retried on a new connection", async (t) => {
     `${OK}${CHUNKED.replace("A;", "G;")}\r\n`,
     `${OK}${CHUNKED.replace("\r\n0\r\n", "excess\r\n0\r\n")}\r\n`,
     `${OK}Long: ${"a".repeat(1 << 17)}\r\n${SIZED}`,
+    "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: other\r\n\r\n",
     cutOff,
   ];
   const answers = broken.map((text) => (call) => void call.socket.end(wrong(text)));
@@ -109,6 +98,99 @@ test("bytes after a response do not answer the next request", async (t) => {
   await once(idle, "close");
   assert.equal(await holderOf(client), "zoë");
   assert.equal(new Set(sent("Describe", "socket")).size, 3);
+});
+
+test("a response counts although garbage follows it", async (t) => {
+  const { client, script, sent } = await serve(t);
+  script.Describe = [({ socket }) => void socket.write(`${OK}${SIZED}garbage`), BODY];
+  assert.deepEqual([await holderOf(client), await holderOf(client)], ["zoë", "zoë"]);
+  assert.equal(new Set(sent("Describe", "socket")).size, 2);
+});
+
+test("a response has a largest size", async (t) => {
+  const { script, use } = await serve(t);
+  const tooLong = ({ socket }) => {
+    suspend(104_000); // so that this attempt is the last
+    socket.end(`${OK}\r\n${JSON.stringify(GRANT).padEnd((64 << 20) + 1)}`);
+  };
+  script.Acquire = [tooLong];
+  await assert.rejects(use("a", { timeout: 100_000 }), { name: "UnavailableError", message: /exceeds 67108864 bytes/ });
+});
+
+test("a call whose response is cut off may have worked", async (t) => {
+  const { client, script } = await serve(t);
+  for (const part of ["", OK, OK + SIZED.slice(0, -1)]) {
+    script.KeepAlive = [NO_SESSION];
+    script.ClaimTick = [({ socket }) => void socket.end(part), { claimed: false }];
+    await assert.rejects(client.claimTime("job", new Date(0)), { name: "UnavailableError", message: /answer was lost/ });
+  }
+});
+
+test("a call that found no connection has not worked", async (t) => {
+  const { client, script } = await serve(t);
+  const answerAndRefuse = ({ socket }) => {
+    t.mock.method(net, "createConnection", () => new net.Socket().destroy(new Error("refused")), { times: 1 });
+    socket.end(`HTTP/1.1 404 Not Found\r\n\r\n${JSON.stringify(NO_SESSION[1])}`);
+  };
+  script.KeepAlive = [answerAndRefuse];
+  script.ClaimTick = [{ claimed: false }];
+  assert.equal(await client.claimTime("job", new Date(0)), false);
+});
+
+test("an idle connection that the server has closed costs no attempt", async (t) => {
+  const { client, script, sent } = await serve(t, { replicas: 3 });
+  script.Describe = [BODY, BODY];
+  await holderOf(client);
+  await once(sent("Describe", "socket")[0].end(), "close");
+  await holderOf(client);
+  assert.equal(new Set(sent("Describe", "replica")).size, 1);
+});
+
+test("close leaves no connection open", async (t) => {
+  const { client, script, calls, called } = await serve(t);
+  const closed = Promise.withResolvers();
+  script.Describe = [() => closed.promise.then(() => BODY), BODY];
+  const underWay = holderOf(client);
+  await called("Describe");
+  await holderOf(client);
+  closed.resolve(await client.close());
+  assert.equal(await underWay, "zoë");
+  await Promise.all(calls.map(({ socket }) => socket.closed || once(socket, "close")));
+});
+
+test("a call that is cancelled at once leaves no connection", async (t) => {
+  const { url } = await serve(t);
+  const connect = t.mock.method(net, "createConnection");
+  const [client, controller] = [new Client(url), new AbortController()];
+  const aborted = assert.rejects(
+    client.lock("a", { signal: controller.signal }, () => {}),
+    { name: "AbortError" },
+  );
+  controller.abort();
+  await setImmediate(await aborted);
+  assert.equal(connect.mock.calls[0].result.destroyed, true);
+});
+
+test("a renewal is not queued behind waits, whatever the default limit on connections", async (t) => {
+  const WAITS = 40;
+  http.Agent.defaultMaxSockets = 1;
+  t.after(() => (http.Agent.defaultMaxSockets = Infinity));
+  t.mock.property(http.globalAgent, "maxSockets", 1);
+  const { client, script, called, use } = await serve(t);
+  const renewed = called("KeepAlive").then(() => GRANT);
+  script.Acquire = [GRANT, ...Array(WAITS).fill(() => renewed)];
+  await client.lock("a", async () => {
+    const waits = Array.from({ length: WAITS }, () => use("b"));
+    await called("Acquire", WAITS + 1);
+    await suspend(LEASE / 2, Promise.all(waits));
+  });
+});
+
+test("the proxy of the environment is not used", async (t) => {
+  const [service, proxy] = [await serve(t), await serve(t)];
+  const env = { ...process.env, NODE_USE_ENV_PROXY: "1", http_proxy: proxy.url, no_proxy: "", NO_PROXY: "" };
+  await node(t, ["-e", 'new (require("quorumlock").Client)(process.argv[1]).lock("a", () => {})', service.url], { env });
+  assert.deepEqual([service.sent("Acquire"), proxy.calls], [[1], []]);
 });
 
 test("a timeout covers the whole response", async (t) => {

@@ -3,6 +3,7 @@
 import { execFile } from "node:child_process";
 import { EventEmitter, once } from "node:events";
 import http from "node:http";
+import https from "node:https";
 import { json } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
@@ -29,11 +30,14 @@ export const refusal = (status, code, reason) => failure(status, code, [8, REASO
 export const NO_SESSION = refusal(404, "not_found", "SESSION");
 export const NOT_HELD = refusal(400, "failed_precondition", "NOT_HELD");
 
-/** script[method] lists the next answers, or functions that return them. After those, every call succeeds. */
-export async function serve(t, { replicas = 1, ...options } = {}) {
+/**
+ * script[method] lists the next answers, or functions that return them. After those, every call succeeds.
+ * serverTLS has the server's TLS options, and the other options are the client's.
+ */
+export async function serve(t, { replicas = 1, serverTLS, ...options } = {}) {
   const [script, calls, events] = [{}, [], new EventEmitter()];
   const sent = (method, field = "number") => calls.filter((call) => call.method === method).map((call) => call[field]);
-  const server = http.createServer(async (request, response) => {
+  const server = (serverTLS ? https : http).createServer({ ...serverTLS }, async (request, response) => {
     const method = request.url.split("/").at(-1);
     const call = {
       method,
@@ -54,7 +58,7 @@ export async function serve(t, { replicas = 1, ...options } = {}) {
   });
   server.keepAliveTimeout = 0;
   await once(server.listen(0, "127.0.0.1"), "listening");
-  const url = `http://127.0.0.1:${server.address().port}`;
+  const url = `${serverTLS ? "https" : "http"}://127.0.0.1:${server.address().port}`;
   const client = new Client(
     Array.from({ length: replicas }, (_, i) => `${url}/${i}`),
     options,

@@ -24,7 +24,7 @@ for (const [when, prelude] of [
 ]) {
   test(`sinon's fake timers, with their defaults, ${when} the import`, async (t) => {
     const { url, script } = await serve(t);
-    Object.assign(script, { Acquire: [[503, "retry"]], KeepAlive: [NO_SESSION] });
+    Object.assign(script, { Acquire: [[503, "retry"], HANG_UP], KeepAlive: [NO_SESSION] });
     const program = `${prelude}
       const clock = require(process.argv[2]).install();
       require("./faked.cjs").holdUntilRenewal(process.argv[1], clock.tick).then((error) => console.log(error.message));`;

@@ -22,6 +22,16 @@ for (const [when, prepare] of [
   }, 60_000);
 }
 
+test("faked ticks are left to the test", async () => {
+  jest.useFakeTimers();
+  const tick = jest.fn();
+  process.nextTick(tick);
+  const client = new (require("quorumlock").Client)(process.env.LOCK_SERVICE);
+  await client.lock("a", () => {});
+  await client.close();
+  expect(tick).not.toHaveBeenCalled();
+}, 60_000);
+
 test("arguments from Jest's realm", async () => {
   const client = new (require("quorumlock").Client)([process.env.LOCK_SERVICE]);
   expect(await client.claimTime("job", new Date(0))).toBe(true);
