@@ -24,7 +24,7 @@ const (
 	FrameRejection    = 'v' // replica: a RequestRejection
 	FrameHandover     = 'o' // owner of a slot (a shard of the in-memory fast tier), to another replica: an offer of the slot; the owner sends a second, empty frame once it has given the slot up
 	FrameSlot         = 'f' // client or relaying replica, as the first frame of a link (connection) to a slot: a SlotHello
-	FrameCluster      = 'c' // replica: a ClusterRef once the cluster has an ID, or a SlotHelloResponse
+	FrameCluster      = 'c' // replica: a SlotHelloResponse; from release d59d7776 also a ClusterRef, once a cluster that welcomed the client without an ID has one
 	FrameConfirmHello = 'y' // replica, to check that a Hello is not stale: no payload; the client echoes it before it may take over an earlier process's sessions
 	FrameMux          = 't' // client or relaying replica, as the first frame of a multiplexed connection: a SlotHello, used only to identify the client
 	FrameStreams      = 'x' // either end: records of the multiplexed streams; see package mux

@@ -8,19 +8,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
-// LevelForClusterID is the lowest feature level (log format version) at which a cluster has an ID. The first Raft group
-// stores the ID.
-const LevelForClusterID = 10
-
 // clusterRef returns the name and ID of this replica's cluster.
 func (r *Replica) clusterRef() protocol.ClusterRef {
 	return protocol.ClusterRef{Name: r.Cluster, ID: protocol.FormatID(r.local.ClusterIdentity().ID)}
 }
 
-// lacksID reports whether the cluster supports an ID but has none yet.
-func (r *Replica) lacksID() bool {
-	return r.groups[0].FeatureLevel() >= LevelForClusterID && r.clusterRef().ID == ""
-}
+// lacksID reports whether the first Raft group has stored no ID yet.
+func (r *Replica) lacksID() bool { return r.clusterRef().ID == "" }
 
 // ensureClusterID proposes an ID if the cluster lacks one, and retries for up to an election timeout. It must not be
 // called before the node is ready, because a restore from backup may be in progress until then. A restore proposes the
@@ -42,24 +36,18 @@ func (r *Replica) ensureClusterID(ctx context.Context) error {
 	return nil
 }
 
-// AnnounceClusterID waits until the cluster has an ID, and sends the ID to the clients that connected earlier. The
-// leader proposes the ID.
-func (r *Replica) AnnounceClusterID() {
+// AssignClusterID proposes an ID whenever this replica leads, until the cluster has one or the node stops. So the cluster
+// gets its ID even if no client ever connects.
+func (r *Replica) AssignClusterID() {
 	if err := r.local.Manager.Ready(r.Ctx); err != nil { // blocks until the node is ready or stops
 		return
 	}
-	for r.clusterRef().ID == "" {
-		if leader, _ := r.groups[0].RaftLog().Leader(); leader == r.ReplicaID() && r.lacksID() && r.ensureClusterID(r.Ctx) == nil {
-			break
+	for r.lacksID() {
+		if leader, _ := r.groups[0].RaftLog().Leader(); leader == r.ReplicaID() && r.ensureClusterID(r.Ctx) == nil {
+			return
 		}
 		if !r.Sleep(r.ElectionTimeout / 4) { // the node has stopped
 			return
 		}
-	}
-	frame := protocol.JSONFrame(protocol.FrameCluster, r.clusterRef())
-	r.Mu.Lock()
-	defer r.Mu.Unlock()
-	for _, cc := range r.conns {
-		cc.enqueueLocked(outboxItem{frame: frame})
 	}
 }

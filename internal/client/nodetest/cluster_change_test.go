@@ -17,7 +17,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
@@ -35,14 +34,38 @@ func named(name string) func(*quorumlock.Options) {
 	return func(o *quorumlock.Options) { o.Cluster = name }
 }
 
-func withoutID(o *quorumlock.Options) { probe.Tune(o, 9, 0) }
-
-// lastWithoutID has replica 5 hold the feature level back.
-func lastWithoutID(o *quorumlock.Options) {
-	probe.Tune(o, wire.Version, 0) // without a floor
-	if o.ReplicaID == 5 {
-		withoutID(o)
+// beforeID has the cluster of n welcome a client as release d59d7776 does below feature level 10: without its ID.
+// If it announces the ID, that is the next frame.
+func beforeID(dial link.Dial, n *quorumlock.Node, announces bool) link.Dial {
+	cluster := clusterRefIn(n)
+	return func(ctx context.Context) (link.Stream, error) {
+		s, err := dial(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return &linkBeforeID{Stream: s, cluster: cluster, announces: announces}, nil
 	}
+}
+
+type linkBeforeID struct {
+	link.Stream
+	cluster   protocol.ClusterRef
+	announces bool
+	isDue     bool // the announcement
+}
+
+func (l *linkBeforeID) Receive() ([]byte, error) {
+	if l.isDue {
+		l.isDue = false
+		return protocol.JSONFrame(protocol.FrameCluster, l.cluster), nil
+	}
+	frame, err := l.Stream.Receive()
+	var w protocol.Welcome
+	if err == nil && frame[0] == protocol.FrameWelcome && protocol.ReadJSON(frame, &w) == nil && w.ClusterID == l.cluster.ID {
+		w.ClusterID, l.isDue = "", l.announces
+		frame = protocol.JSONFrame(protocol.FrameWelcome, w)
+	}
+	return frame, err
 }
 
 // identityIn is the identity of the cluster as a replica has applied it.
@@ -67,10 +90,10 @@ func (s tapped) Send(frame []byte) error {
 }
 
 // clientAsking opens a client. asks ends its link, and returns the cluster that it asks the next replica for.
-func clientAsking(b *simtest.AddressBook) (asks func() protocol.ClusterRef) {
+func clientAsking(b *simtest.AddressBook, dial link.Dial) (asks func() protocol.ClusterRef) {
 	var last atomic.Pointer[protocol.Hello]
 	b.Client(link.Route{Dial: func(ctx context.Context) (link.Stream, error) {
-		s, err := b.Way.Dial(ctx)
+		s, err := dial(ctx)
 		return tapped{s, func(frame []byte) {
 			if h := new(protocol.Hello); frame[0] == protocol.FrameHello && protocol.ReadJSON(frame, h) == nil {
 				last.Store(h)
@@ -108,40 +131,49 @@ func TestClusterHasOneID(t *testing.T) {
 		require.NotEqual(t, id.ID, identityIn(restored[1]).ID)
 	})
 	simtest.RunWithAddressBook(t, "told to a linked client", func(t *testing.T, b *simtest.AddressBook) {
-		s, nodes := b.Young(lastWithoutID)
-		b.Lead(nodes[2])
-		asks := clientAsking(b)
-		require.Empty(t, asks().ID)
-		require.NoError(t, nodes[5].Close())
-		b.Nodes = append(b.Nodes, s.Open(t, s.Options(5)))
-		simtest.Elapse(3 * quorumlock.DefaultElectionTimeout)
-		require.NotZero(t, identityIn(nodes[1]).ID)
-		require.Equal(t, clusterRefIn(nodes[1]), asks())
+		n := b.Cluster(nil)[1]
+		b.Lead(n)
+		require.Empty(t, clientAsking(b, beforeID(b.Way.Dial, n, false /* announces */))().ID)
+		require.Equal(t, clusterRefIn(n), clientAsking(b, beforeID(b.Way.Dial, n, true /* announces */))())
 	})
-	simtest.RunWithAddressBook(t, "before the first welcome of its level", func(t *testing.T, b *simtest.AddressBook) {
-		_, nodes := b.Young(lastWithoutID)
-		simtest.Elapse(quorumlock.DefaultElectionTimeout / 8) // between two looks of the leader
+	simtest.RunWithAddressBook(t, "before the first welcome", func(t *testing.T, b *simtest.AddressBook) {
+		var isAllowed atomic.Bool
+		_, nodes := b.Young(func(o *quorumlock.Options) {
+			probe.Overrides(o).GateEntry = func(_ byte, entry []byte) []byte {
+				var e wire.Entry
+				setsID := wire.DecodeEntry(entry, &e) == nil && len(e.Commands) > 0 && e.Commands[0].Op == wire.SetClusterID
+				if setsID && !isAllowed.Load() {
+					return nil
+				}
+				return entry
+			}
+		})
 		n := nodes[2]
-		raise := wire.Entry{Replica: probe.Self(n).Replica, Epoch: probe.Self(n).Epoch, At: time.Now().UnixMilli()}
-		require.NoError(t, probe.Engine(n, 0).Propose(t.Context(), wire.AppendEntryWithMinVersion(server.LevelForClusterID, nil, &raise)))
-		require.Equal(t, server.LevelForClusterID, n.Status().Level)
 		require.Zero(t, identityIn(n).ID)
 		b.Lead(n)
-		require.NotEmpty(t, clientAsking(b)().ID)
+		time.AfterFunc(quorumlock.DefaultElectionTimeout/2, func() { isAllowed.Store(true) })
+		require.NotEmpty(t, clientAsking(b, b.Way.Dial)().ID)
 	})
 }
 
 // A cluster that is created again renews nothing that it has not granted, and the client goes on in it.
 func TestClientOfARecreatedCluster(t *testing.T) {
-	for name, change := range map[string][2]func(*quorumlock.Options){
-		"same name":        {nil, nil},
-		"another name":     {nil, named("second")},
-		"only the new one": {withoutID, nil},
+	for name, tt := range map[string]struct {
+		change     func(*quorumlock.Options) // of the new cluster
+		oldLacksID bool
+	}{
+		"same name":                  {},
+		"another name":               {change: named("second")},
+		"only the new one has an ID": {oldLacksID: true},
 	} {
 		simtest.RunWithAddressBook(t, name, func(t *testing.T, b *simtest.AddressBook) {
-			old, fresh := b.Cluster(change[0]), b.Cluster(change[1])
+			old, fresh := b.Cluster(nil), b.Cluster(tt.change)
 			b.Lead(replicasOf(old)...)
-			c := b.Client(link.Route{})
+			var route link.Route
+			if tt.oldLacksID {
+				route.Dial = beforeID(b.Way.Dial, old[1], false /* announces */)
+			}
+			c := b.Client(route)
 			number, holds := c.Status().ReplicaID, []*quorumlock.Hold{b.Hold(c, "job"), b.Hold(c, "fast/job")}
 			simtest.CloseAll(t, old)
 			b.Lead(replicasOf(fresh)...)

@@ -79,7 +79,6 @@ func (x *lineage) close(t *testing.T) {
 
 func inSimWithLineage(t *testing.T, groups int, test func(t *testing.T, s *simtest.Sim, l *simtest.Links, x *lineage)) {
 	simtest.RunWithClientsOf(t, groups, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		simtest.AwaitFeatureLevel(t, l.Nodes, protocol.LevelForClients)
 		x := newLineage(l, quorumlock.Options{}, 1)
 		defer x.close(t)
 		test(t, s, l, x)
