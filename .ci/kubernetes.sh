@@ -39,7 +39,7 @@ stage_kubernetes() {
 	await_tests
 
 	step "events, beside client-go" # alone: a kubelet that lacks processor time reports a crash after minReadySeconds
-	on_nodes 1 "app lease migrating released unnamed" -test.run TestEventsInKubernetes -test.parallel 7
+	on_nodes 1 "app lease migrating released" -test.run TestEventsInKubernetes -test.parallel 7
 	exec {checkout}<&-
 }
 

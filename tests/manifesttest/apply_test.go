@@ -24,7 +24,7 @@ var manifestChanges = []struct {
 }{
 	{"a spread is updated", 5, (*deployment).updateSpread},
 	{"the manifest is applied over the last release", 2, (*deployment).applyOverLastRelease},
-	{"the manifest is applied over the release without a cluster name", 3, (*deployment).applyOverUnnamedRelease},
+	{"the manifest is applied over the last release without a cluster name", 3, (*deployment).applyOverUnnamedCluster},
 	{"the last release is updated without a secret", 3, (*deployment).updateWithoutSecret},
 	{"a secret is turned on, rotated and turned off", 2, (*deployment).changeSecret},
 	{"the cluster is renamed", 1, (*deployment).rename},
@@ -61,7 +61,7 @@ func (d *deployment) releasedManifest(release string) string {
 
 // oldManifestForNewImage returns a released manifest that has no secret, with the changelog's step for that case.
 func (d *deployment) oldManifestForNewImage() string {
-	return d.edit(d.releasedManifest(unnamedRelease), ` env:\n`, " env:\n"+allowPlaintext)
+	return d.edit(d.releasedManifest(unnamedManifest), ` env:\n`, " env:\n"+allowPlaintext)
 }
 
 func (c *cluster) releasedFile(release, name string) string {
@@ -149,12 +149,12 @@ func (d *deployment) applyOverLastRelease() {
 	}
 }
 
-// applyOverUnnamedRelease first applies the present manifest as it is, which must start no pod. It then follows the manual
+// applyOverUnnamedCluster first applies the present manifest as it is, which must start no pod. It then follows the manual
 // for pods that already take locks: it restores the selector and the cluster's name, and only then turns the secret on.
-func (d *deployment) applyOverUnnamedRelease() {
+func (d *deployment) applyOverUnnamedCluster() {
 	d.deletePeersSecret()
-	d.image = unnamedImage
-	d.apply(d.releasedManifest(unnamedRelease))
+	d.image = releasedImage
+	d.apply(d.releasedManifest(unnamedManifest))
 	old := d.awaitAvailable()
 	began := time.Now()
 	d.image = appImage

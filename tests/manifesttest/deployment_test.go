@@ -31,14 +31,15 @@ const (
 	leaseImage     = "registry.example/lease:1"     // the singleton under client-go's leader election
 	migratingImage = "registry.example/migrating:1" // takes a lock before it opens its HTTP port, and has a spread
 	releasedImage  = "registry.example/released:1"  // the example of lastRelease
-	unnamedImage   = "registry.example/unnamed:1"   // the example of unnamedRelease
 )
 
-// These releases have shipped a deployment.yaml.
+// lastRelease is the only release whose pods are updated to the working tree.
+const lastRelease = "d59d7776"
+
+// The deployment.yaml of these commits stands for a user's own manifest, which lacks some settings of the example.
 const (
-	lastRelease    = "d59d7776"
-	openRelease    = "afb84e41" // its manifest needs no secret, and lets one node get a quorum
-	unnamedRelease = "6691710f" // its manifest has neither a cluster name nor the label "quorumlock"
+	unspreadManifest = "afb84e41" // needs no secret, and lets one node get a quorum
+	unnamedManifest  = "6691710f" // has neither a cluster name nor the label "quorumlock"
 )
 
 // A deployment is deployment.yaml in a cluster.

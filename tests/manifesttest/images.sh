@@ -16,7 +16,7 @@ trap 'rm -rf --one-file-system "$work"' EXIT
 offline_buildah() { unshare --net --mount buildah --root "$work/storage" --runroot "$work/state" --storage-driver vfs "$@"; }
 build() { offline_buildah build --quiet --pull-never --isolation chroot --network host "$@" >/dev/null; }
 
-mkdir -p "$work"/go/root/{tmp,etc/ssl/certs} "$work"/{pause,tutorial,lease,migrating,released,unnamed}
+mkdir -p "$work"/go/root/{tmp,etc/ssl/certs} "$work"/{pause,tutorial,lease,migrating,released}
 cp /etc/ssl/certs/ca-certificates.crt "$work/go/root/etc/ssl/certs"
 ln -s usr/bin usr/lib usr/lib64 "$work/go/root"
 cat >"$work/go/Dockerfile" <<-END
@@ -49,14 +49,10 @@ export CGO_ENABLED=0
 # Without optimization, client-go compiles sooner.
 go build -trimpath -tags lease -gcflags='k8s.io/...=-N -l -dwarf=false' -ldflags='-s -w' -o "$work/lease/app" ./tests/manifesttest/lease
 go build -trimpath -ldflags='-s -w' -o "$work/migrating/app" ./tests/manifesttest/migrating
-build_release() { # COMMIT IMAGE
-	mkdir "$work/$1"
-	git archive "$1" | tar -x -C "$work/$1"
-	go -C "$work/$1" build -trimpath -ldflags='-s -w' -o "$work/$2/app" ./examples/kubernetes
-}
-build_release d59d7776 released
-build_release 6691710f unnamed # its manifest gives the cluster no name
-for image in lease migrating released unnamed; do
+mkdir "$work/release"
+git archive d59d7776 | tar -x -C "$work/release"
+go -C "$work/release" build -trimpath -ldflags='-s -w' -o "$work/released/app" ./examples/kubernetes
+for image in lease migrating released; do
 	printf 'FROM scratch\nCOPY app /\nENTRYPOINT ["/app"]\n' >"$work/$image/Dockerfile"
 	build --tag $image "$work/$image"
 done
@@ -66,7 +62,7 @@ cp "$(command -v catatonit)" "$work/pause"
 printf 'FROM scratch\nCOPY catatonit /\nUSER 65535\nENTRYPOINT ["/catatonit", "-P"]\n' >"$work/pause/Dockerfile"
 build --tag pause "$work/pause"
 
-for image in app tutorial lease migrating released unnamed pause; do
+for image in app tutorial lease migrating released pause; do
 	rm -f "$out/$image.tar"
 	offline_buildah push --quiet $image "docker-archive:$out/$image.tar:registry.example/$image:1"
 done

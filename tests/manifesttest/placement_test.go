@@ -83,7 +83,7 @@ func (c *cluster) testPlacement(t *testing.T, namespace string) {
 		t.Run(fmt.Sprintf("a Deployment of %d pods", replicas), func(t *testing.T) {
 			t.Parallel()
 			d := newDeployment(c.inNamespace(t, fmt.Sprint(namespace, "-", replicas)), int(replicas), pauseImage)
-			d.placeVersion(d.releasedManifest(openRelease), "released")
+			d.placeVersion(d.releasedManifest(unspreadManifest), "released")
 			for update := range placementUpdates {
 				version := fmt.Sprint("update ", update+1)
 				assertNoNodeHasMajority(t, d.placeVersion(d.manifest(), version), version)
