@@ -20,7 +20,7 @@ type update struct {
 	auth    protocol.Auth
 }
 
-// Each case begins with plaintext processes of 21f55865.
+// Each case begins with plaintext processes of the last release.
 func TestAuthenticationChangesUnderLoad(t *testing.T) {
 	t.Parallel()
 	a, b := strings.Repeat("a", 32), strings.Repeat("b", 32)
@@ -33,25 +33,25 @@ func TestAuthenticationChangesUnderLoad(t *testing.T) {
 			{current, protocol.Auth{Secrets: []string{a, b}}},
 			{current, protocol.Auth{Secrets: []string{b}}},
 			{current, protocol.Auth{Secrets: []string{b}, AllowPlaintext: true}},
-			{r21f55865, protocol.Auth{}},
+			{lastRelease, protocol.Auth{}},
 		},
 		"certificates": {
 			{current, protocol.Auth{TLSDir: certificates, AllowPlaintext: true}},
-			{r21f55865, protocol.Auth{TLSDir: certificates}}, // the release's own TLS works with both neighbors
+			{lastRelease, protocol.Auth{TLSDir: certificates}}, // the release's own TLS works with both neighbors
 			{current, protocol.Auth{TLSDir: certificates, Secrets: []string{a}}},
 		},
 	} {
 		t.Run("Discover/"+name, func(t *testing.T) {
 			t.Parallel()
 			c := newInstances(t, protocol.Replica{Groups: 1})
-			c.start(t, r21f55865)
+			c.start(t, lastRelease)
 			id := c.awaitVoters(t)
 			c.updateUnderLoad(t, updates, c.replaceInstance)
 			require.Equal(t, id, c.awaitVoters(t), "a new cluster was founded")
 		})
 		t.Run("Peers/"+name, func(t *testing.T) {
 			t.Parallel()
-			c := bootstrapFromPeers(t, r21f55865, protocol.Replica{Groups: 1})
+			c := bootstrapFromPeers(t, lastRelease, protocol.Replica{Groups: 1})
 			c.updateUnderLoad(t, updates, c.restartReplica)
 			c.awaitMembers(t)
 		})

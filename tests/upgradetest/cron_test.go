@@ -11,20 +11,19 @@ import (
 	"github.com/quorumlock/quorumlock/tests/upgradetest/protocol"
 )
 
+// election.Cron exists since 21f55865. Before, a job's whole record was its claimed tick, which TestDirectories checks.
 func TestCronRecords(t *testing.T) {
+	forReleasesSince(t, r21f55865, func(t *testing.T, old *release) { testCronRecords(t, old, current) })
+}
+
+func TestCronRecordsAfterARollback(t *testing.T) {
 	t.Parallel()
-	t.Run("upgrade from 21f55865", func(t *testing.T) { testCronRecords(t, r21f55865, current) })
-	t.Run("rollback to 21f55865", func(t *testing.T) { testCronRecords(t, current, r21f55865) })
-	t.Run("upgrade from afb84e41", func(t *testing.T) { testCronRecords(t, afb84e41, current) })
-	t.Run("rollback to afb84e41", func(t *testing.T) { testCronRecords(t, current, afb84e41) })
-	t.Run("upgrade from d59d7776", func(t *testing.T) { testCronRecords(t, d59d7776, current) })
-	t.Run("rollback to d59d7776", func(t *testing.T) { testCronRecords(t, current, d59d7776) })
+	testCronRecords(t, current, lastRelease)
 }
 
 // testCronRecords lets one version record the runs of election.Cron, and the other version continue the jobs. Each job
 // has one planned time, which has passed. AtLeastOnce makes up such a run, so only the record can prevent a repetition.
 func testCronRecords(t *testing.T, writer, reader *release) {
-	t.Parallel()
 	c := newCluster(t, protocol.Replica{Groups: 2}, 1)
 	c.start(t, writer)
 	c.awaitMaxLevel()
@@ -46,11 +45,13 @@ func testCronRecords(t *testing.T, writer, reader *release) {
 	require.NotContains(t, log, "run failed", "a recorded outcome was not found")
 }
 
+// Attempts are stored since afb84e41.
+func TestCronAttempts(t *testing.T) { forReleasesSince(t, afb84e41, testCronAttempts) }
+
 // The versions take turns at a run that keeps failing. Each must count the attempts that the other has stored.
-func TestCronAttemptsCountAcrossVersions(t *testing.T) {
-	t.Parallel()
+func testCronAttempts(t *testing.T, old *release) {
 	c := newCluster(t, protocol.Replica{Groups: 2}, 1)
-	c.start(t, d59d7776)
+	c.start(t, old)
 	c.awaitMaxLevel()
 	planned := []int64{time.Now().Add(-time.Minute).UnixMilli()}
 	runsWithin := func(maxAttempts int) []int64 {
@@ -61,7 +62,7 @@ func TestCronAttemptsCountAcrossVersions(t *testing.T) {
 	require.Equal(t, planned, runsWithin(2))
 
 	attempts := 2
-	for _, version := range []*release{current, d59d7776} {
+	for _, version := range []*release{current, lastRelease} {
 		c[0].restart(t, version)
 		require.Empty(t, runsWithin(attempts), "%s has counted too few attempts", version.name)
 		attempts++
@@ -69,11 +70,11 @@ func TestCronAttemptsCountAcrossVersions(t *testing.T) {
 	}
 }
 
-// The versions take turns at one run. Only the current version stores attempts, and 21f55865 must not take that mark for a claim.
+// The versions take turns at one run. Neither may take the other's mark of an attempt for a claim.
 func TestCronInAMixedCluster(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, protocol.Replica{Groups: 2}, 1, 2, 3)
-	c.start(t, r21f55865)
+	c.start(t, lastRelease)
 	c.awaitMaxLevel()
 	c[0].restart(t, current)
 	for name, order := range map[string][2]*process{"old first": {c[1].process, c[0].process}, "new first": {c[0].process, c[1].process}} {

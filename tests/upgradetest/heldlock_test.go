@@ -12,7 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/tests/upgradetest/protocol"
 )
 
-// A client holds one lock through a whole rolling update from d59d7776 and its rollback, so the lock outlives two sets of
+// A client holds one lock through a whole rolling update from the last release and its rollback, so the lock outlives two sets of
 // instances. As in deployment.yaml, the instances have no Dir. Their logs are then buffered, if the machine allows that.
 func TestLockOutlastsUpdateAndRollback(t *testing.T) {
 	t.Parallel()
@@ -24,17 +24,17 @@ func TestLockOutlastsUpdateAndRollback(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newInstances(t, protocol.Replica{Groups: 1, IsTemporary: true, Auth: auth.old})
-			c.start(t, d59d7776)
+			c.start(t, lastRelease)
 			id := c.awaitVoters(t)
 			c[0].requireAuthentication(auth.old)
-			updates := []update{{current, auth.updated}, {d59d7776, auth.old}}
+			updates := []update{{current, auth.updated}, {lastRelease, auth.old}}
 
 			// The client has no DNS to follow, so it gets the addresses of the successors in advance.
 			var successors cluster
 			for i := range len(updates) * len(c) {
 				successors = append(successors, newReplica(t, c[0].Replica, uint64(len(c)+1+i)))
 			}
-			client, _ := connect(t, d59d7776, slices.Concat(c, successors), "")
+			client, _ := connect(t, lastRelease, slices.Concat(c, successors), "")
 			hold := client.acquire("held throughout")
 
 			c.updateUnderLoad(t, updates, func(t *testing.T, i int, u update) {
@@ -52,15 +52,30 @@ func TestLockOutlastsUpdateAndRollback(t *testing.T) {
 }
 
 // As in the StatefulSet, each replica restarts on its directory.
-func TestLockOutlastsUpdateAndRollbackOfPeersWithASecret(t *testing.T) {
+func TestLockOutlastsUpdateAndRollbackOfReplicas(t *testing.T) {
 	t.Parallel()
-	auth := protocol.Auth{Secrets: []string{strings.Repeat("a", 32)}}
-	c := bootstrapFromPeers(t, d59d7776, protocol.Replica{Groups: 1, Auth: auth})
+	options := protocol.Replica{Groups: 1, Auth: protocol.Auth{Secrets: []string{strings.Repeat("a", 32)}}}
+	t.Run("Peers", func(t *testing.T) {
+		t.Parallel()
+		bootstrapFromPeers(t, lastRelease, options).holdThroughRestarts(t)
+	})
+	t.Run("Members", func(t *testing.T) {
+		t.Parallel()
+		c := newCluster(t, options, 1, 2, 3)
+		c.start(t, lastRelease)
+		c.awaitMaxLevel()
+		c.holdThroughRestarts(t)
+	})
+}
+
+// holdThroughRestarts updates a cluster of the last release and rolls it back, while a client of that release holds a lock.
+func (c cluster) holdThroughRestarts(t *testing.T) {
+	auth := c[0].Auth
 	c[0].requireAuthentication(auth)
-	client, _ := connect(t, d59d7776, c, "")
+	client, _ := connect(t, lastRelease, c, "")
 	hold := client.acquire("held throughout")
 
-	c.updateUnderLoad(t, []update{{current, auth}, {d59d7776, auth}}, func(t *testing.T, i int, u update) {
+	c.updateUnderLoad(t, []update{{current, auth}, {lastRelease, auth}}, func(t *testing.T, i int, u update) {
 		c.restartReplica(t, i, u)
 		client.must("Validate", hold)
 		c[i].requireSees(hold)

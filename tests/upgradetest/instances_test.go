@@ -18,14 +18,9 @@ import (
 
 func TestInstances(t *testing.T) {
 	t.Parallel()
-	t.Run("rolling update from 6691710f", func(t *testing.T) { testRollingUpdate(t, r6691710f) })
-	t.Run("rolling update from 21f55865", func(t *testing.T) { testRollingUpdate(t, r21f55865) })
-	t.Run("rolling update from afb84e41", func(t *testing.T) { testRollingUpdate(t, afb84e41) })
-	t.Run("rolling update from d59d7776", func(t *testing.T) { testRollingUpdate(t, d59d7776) })
-	t.Run("founded by 6691710f", func(t *testing.T) { testMixedFounding(t, r6691710f, current) })
-	t.Run("founded by current", func(t *testing.T) { testMixedFounding(t, current, r6691710f) })
-	t.Run("founded by d59d7776", func(t *testing.T) { testMixedFounding(t, d59d7776, current) })
-	t.Run("founded by current, beside d59d7776", func(t *testing.T) { testMixedFounding(t, current, d59d7776) })
+	t.Run("rolling update", testRollingUpdate)
+	t.Run("founded by the last release", func(t *testing.T) { testMixedFounding(t, lastRelease, current) })
+	t.Run("founded by current", func(t *testing.T) { testMixedFounding(t, current, lastRelease) })
 }
 
 // newInstances returns three listed instances that are not started yet. The first has the lowest address, so it is the founder.
@@ -82,10 +77,10 @@ func (c cluster) awaitVoters(t *testing.T) (id string) {
 // testRollingUpdate replaces instances as a Deployment does, while all of them lock: a successor starts at a new
 // address, and once it is ready, its predecessor shuts down and leaves the list. The first one is rolled back once.
 // After the update, all are rolled back. Each instance holds one lock from its start until it is replaced.
-func testRollingUpdate(t *testing.T, old *release) {
+func testRollingUpdate(t *testing.T) {
 	t.Parallel()
 	c := newInstances(t, protocol.Replica{Groups: 2, SnapshotEntries: snapshotEntries})
-	c.start(t, old)
+	c.start(t, lastRelease)
 	id := c.awaitVoters(t)
 	load, contended := newCallers(t), []string{"a", "b", "fast/a"}
 	holds := make(map[*replica]protocol.Hold)
@@ -117,14 +112,14 @@ func testRollingUpdate(t *testing.T, old *release) {
 		}
 	}
 	replace(0, current)
-	replace(0, old)
+	replace(0, lastRelease)
 	for i := range c {
 		replace(i, current)
 	}
 	require.Equal(t, id, c.awaitVoters(t), "a new cluster was founded")
 	c.awaitMaxLevel()
 	for i := range c {
-		replace(i, old)
+		replace(i, lastRelease)
 	}
 	require.Equal(t, id, c.awaitVoters(t), "a new cluster was founded in the rollback")
 	load.audit()
@@ -151,11 +146,7 @@ func testMixedFounding(t *testing.T, founder, other *release) {
 	require.Error(t, survivor.call("Remaining", hold, nil), "two holders")
 	require.Greater(t, next.Token, hold.Token)
 	require.NotEqual(t, first, c.awaitVoters(t))
-	secondFounder := c[0]
-	if founder == d59d7776 || other == d59d7776 {
-		secondFounder = survivor // if both versions know that rule, a process in its first minute defers to an older one
-	}
-	require.Regexp(t, "bootstrapping a new cluster|founding a cluster", string(secondFounder.child.ReadLog())) // 6691710f logs the second text
+	require.Contains(t, string(survivor.child.ReadLog()), "bootstrapping a new cluster", "a process in its first minute defers to an older one")
 	survivor.must("Ready", none)
 	survivor.requireSees(next)
 	state.check(t, survivor.process)

@@ -46,7 +46,9 @@ func TestLargeIDsRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, protocol.Replica{Groups: 4, SnapshotEntries: snapshotEntries}, sessions.FirstClient, largeID, math.MaxUint64)
 	c.start(t, a7f6501)
-	upgradeUnderLoad(t, c, a7f6501)
+	c.kill()
+	c.start(t, lastRelease)
+	upgradeUnderLoad(t, c)
 }
 
 // The ids are the very numbers that the first clients would get.

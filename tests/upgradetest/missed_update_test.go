@@ -13,15 +13,15 @@ import (
 	"github.com/quorumlock/quorumlock/tests/upgradetest/protocol"
 )
 
-// The first update may also be the one that upgrades the library, so the host that has missed it runs an earlier release.
-func TestSecondUpdateStopsAtAHostOfAnEarlierRelease(t *testing.T) {
+// The first update may also be the one that upgrades the library, so the host that has missed it runs the last release.
+func TestSecondUpdateStopsAtAHostOfTheLastRelease(t *testing.T) {
 	t.Parallel()
 	a, b := strings.Repeat("a", 32), strings.Repeat("b", 32)
 	onlyA, both, onlyB := protocol.Auth{Secrets: []string{a}}, protocol.Auth{Secrets: []string{a, b}}, protocol.Auth{Secrets: []string{b}}
 	for name, updates := range map[string][3]update{
-		"a rotation from afb84e41":               {{afb84e41, onlyA}, {current, both}, {current, onlyB}},
-		"a rotation that upgrades last":          {{afb84e41, onlyA}, {afb84e41, both}, {current, onlyB}},
-		"a secret for the processes of 21f55865": {{r21f55865, protocol.Auth{}}, {current, protocol.Auth{Secrets: []string{a}, AllowPlaintext: true}}, {current, onlyA}},
+		"a rotation":                    {{lastRelease, onlyA}, {current, both}, {current, onlyB}},
+		"a rotation that upgrades last": {{lastRelease, onlyA}, {lastRelease, both}, {current, onlyB}},
+		"a first secret":                {{lastRelease, protocol.Auth{}}, {current, protocol.Auth{Secrets: []string{a}, AllowPlaintext: true}}, {current, onlyA}},
 	} {
 		before, first, second := updates[0], updates[1], updates[2]
 		options := protocol.Replica{Groups: 1, Auth: before.auth}

@@ -44,10 +44,11 @@ func (c cluster) loseDisk(t *testing.T, r *replica, version *release) {
 }
 
 // The directories are those of two initial members and of a replacement, whose discovery.json has other fields.
-func TestDirectoriesFromPeers(t *testing.T) {
-	t.Parallel()
-	c := bootstrapFromPeers(t, r0652077, protocol.Replica{Groups: 1})
-	c.loseDisk(t, c[2], r0652077)
+func TestDirectoriesFromPeers(t *testing.T) { forReleasesSince(t, r0652077, testDirectoriesFromPeers) }
+
+func testDirectoriesFromPeers(t *testing.T, old *release) {
+	c := bootstrapFromPeers(t, old, protocol.Replica{Groups: 1})
+	c.loseDisk(t, c[2], old)
 	state := store(t, c[0].process)
 	c.kill()
 
@@ -61,7 +62,7 @@ func TestDirectoriesFromPeers(t *testing.T) {
 // A disk is lost as the upgrade begins, so the old replicas have to admit a new one.
 func TestRollingUpgradeFromPeers(t *testing.T) {
 	t.Parallel()
-	c := bootstrapFromPeers(t, r0652077, protocol.Replica{Groups: 4, SnapshotEntries: snapshotEntries})
+	c := bootstrapFromPeers(t, lastRelease, protocol.Replica{Groups: 4, SnapshotEntries: snapshotEntries})
 	c.loseDisk(t, c[1], current)
-	upgradeUnderLoad(t, c, r0652077)
+	upgradeUnderLoad(t, c)
 }

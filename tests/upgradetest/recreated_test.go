@@ -12,13 +12,13 @@ import (
 	"github.com/quorumlock/quorumlock/tests/upgradetest/protocol"
 )
 
-// A cluster is created again under its name and at its addresses. The client compares names only, and yet its hold ends and it goes on.
+// A cluster is created again under its name and at its addresses. The client's hold ends, and it goes on.
 func TestOldClientOfARecreatedCluster(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, protocol.Replica{Groups: 1}, 1)
 	c.start(t, current)
 	c.awaitMaxLevel()
-	client, _ := connect(t, cee3eef, c, "")
+	client, _ := connect(t, lastRelease, c, "")
 	hold := client.acquire("leader")
 
 	c.kill()
@@ -36,7 +36,7 @@ func TestOldClientSkipsAnotherCluster(t *testing.T) {
 	own, other := newCluster(t, protocol.Replica{Groups: 1}, 1), newCluster(t, protocol.Replica{Groups: 2}, 1)
 	own.start(t, current)
 	own.awaitMaxLevel()
-	client, _ := connect(t, cee3eef, cluster{own[0], other[0]}, "")
+	client, _ := connect(t, lastRelease, cluster{own[0], other[0]}, "")
 	hold := client.acquire("leader")
 	other.start(t, current)
 

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"testing"
 
@@ -75,9 +76,20 @@ var (
 	current = &release{name: "current"}
 
 	releases = []*release{a7f6501, cee3eef, r0652077, r6691710f, r21f55865, afb84e41, d59d7776}
-	// clientReleases are those that have package remote.
-	clientReleases = releases[1:]
+	// lastRelease is the only one that can run beside current.
+	lastRelease = releases[len(releases)-1]
 )
+
+// forReleasesSince runs a parallel subtest for first and for each later release.
+func forReleasesSince(t *testing.T, first *release, test func(t *testing.T, old *release)) {
+	t.Parallel()
+	for _, old := range releases[slices.Index(releases, first):] {
+		t.Run(old.name, func(t *testing.T) {
+			t.Parallel()
+			test(t, old)
+		})
+	}
+}
 
 func TestMain(m *testing.M) {
 	// The tests mostly wait. With more of them at once, their replicas would lack processor time beside other packages.

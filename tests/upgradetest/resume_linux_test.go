@@ -17,40 +17,45 @@ import (
 // from the instance.json of the former version. The third instance is the witness, so a slow restart does not matter.
 func TestInstancesResumeTheirReplicas(t *testing.T) {
 	t.Parallel()
-	for _, old := range []*release{r21f55865, afb84e41, d59d7776} {
-		t.Run(old.name+"/with Dir", func(t *testing.T) { testResumption(t, old, false) })
-		t.Run(old.name+"/without Dir", func(t *testing.T) { testResumption(t, old, true) })
-	}
+	t.Run("with Dir", func(t *testing.T) { testResumption(t, false) })
+	t.Run("without Dir", func(t *testing.T) { testResumption(t, true) })
 }
 
-func testResumption(t *testing.T, old *release, isTemporary bool) {
+func testResumption(t *testing.T, isTemporary bool) {
 	t.Parallel()
 	c := newInstances(t, protocol.Replica{Groups: 1, IsTemporary: isTemporary})
-	c.start(t, old)
+	c.start(t, lastRelease)
 	id := c.awaitVoters(t)
 	// Such a log has format version 2. It opens only with a watermark that has the same cache ID.
-	isBuffered := old != r21f55865 && isTemporary && dir.MountID(c[0].Dir) != ""
+	isBuffered := isTemporary && dir.MountID(c[0].Dir) != ""
 	if isBuffered {
 		require.Contains(t, string(c[0].child.ReadLog()), "grants_wait_for_fsync=false")
 	}
-	for _, version := range []*release{current, old} {
+	for _, version := range []*release{current, lastRelease} {
 		require.Equal(t, id, c.restartMajority(t, version), "%s has founded a new cluster", version.name)
 		logs := string(c[0].child.ReadLog()) + string(c[1].child.ReadLog())
 		require.Contains(t, logs, "INFO resuming the replica of the former process")
 	}
 }
 
-// Release 21f55865 would not notice if a buffered log had lost its end, so it must not vote with such a log.
-func TestReleaseResumesNoBufferedLog(t *testing.T) {
-	t.Parallel()
-	if dir.MountID(t.TempDir()) == "" {
-		t.Skip("this machine syncs every log")
+// All instances are killed, and restart on their directories with the current version. They have resumed their replicas
+// since 21f55865.
+func TestDirectoriesOfInstances(t *testing.T) {
+	forReleasesSince(t, r21f55865, testDirectoriesOfInstances)
+}
+
+func testDirectoriesOfInstances(t *testing.T, old *release) {
+	c := newInstances(t, protocol.Replica{Groups: 1})
+	c.start(t, old)
+	c.awaitVoters(t)
+	state := store(t, c[0].process)
+	for _, r := range c {
+		testenv.Eventually(t, r.name+" has recorded its replica", r.hasRecordedReplica)
 	}
-	c := newInstances(t, protocol.Replica{Groups: 1, IsTemporary: true})
+	c.kill()
 	c.start(t, current)
-	id := c.awaitVoters(t)
-	require.Equal(t, id, c.restartMajority(t, current))
-	require.NotEqual(t, id, c.restartMajority(t, r21f55865))
+	c.awaitVoters(t)
+	state.check(t, c[0].process)
 }
 
 // restartMajority kills the first two of three instances, and starts them with a version. It requires that the tokens

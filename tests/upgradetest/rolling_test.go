@@ -15,23 +15,21 @@ import (
 
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	for _, old := range releases {
-		for _, groups := range []int{1, 4} {
-			t.Run(fmt.Sprintf("%s/groups=%d", old.name, groups), func(t *testing.T) {
-				t.Parallel()
-				c := newCluster(t, protocol.Replica{Groups: groups, SnapshotEntries: snapshotEntries}, 1, 2, 3)
-				c.start(t, old)
-				upgradeUnderLoad(t, c, old)
-			})
-		}
+	for _, groups := range []int{1, 4} {
+		t.Run(fmt.Sprint("groups=", groups), func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t, protocol.Replica{Groups: groups, SnapshotEntries: snapshotEntries}, 1, 2, 3)
+			c.start(t, lastRelease)
+			upgradeUnderLoad(t, c)
+		})
 	}
 }
 
 // upgradeUnderLoad upgrades one replica after the other while all of them lock. The first one is rolled back once.
-func upgradeUnderLoad(t *testing.T, c cluster, old *release) {
+func upgradeUnderLoad(t *testing.T, c cluster) {
 	strict := []string{"a", "b"}
 	all := append([]string{"fast/a"}, strict...)
-	level := c[0].levels().Max // of the old release; another replica may already be current
+	level := c[0].levels().Max // of the last release; another replica may already be current
 	for _, r := range c {
 		testenv.Eventually(t, "the feature level rises on "+r.name, func() bool { return r.levels().InForce == level })
 	}
@@ -59,7 +57,7 @@ func upgradeUnderLoad(t *testing.T, c cluster, old *release) {
 		other.must("Release", hold)
 	}
 	restart(0, current)
-	restart(0, old)
+	restart(0, lastRelease)
 	for i := range c {
 		restart(i, current)
 	}

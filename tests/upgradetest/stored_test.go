@@ -118,7 +118,7 @@ func restore(t *testing.T, source *replica, version *release) (restored cluster)
 	return restored
 }
 
-// A backup is restored by later releases, and by each earlier one that supports its level.
+// The current version restores the backups of all releases, and the last release restores those of the current version.
 func TestBackups(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
@@ -127,9 +127,8 @@ func TestBackups(t *testing.T) {
 		id       uint64
 	}{
 		{a7f6501, current, 1, 1}, {a7f6501, current, 4, largeID}, {cee3eef, current, 1, 1}, {cee3eef, current, 4, 1},
-		{r0652077, current, 4, 1}, {r6691710f, current, 4, 1}, {current, r0652077, 4, 1}, {current, r6691710f, 1, 1},
-		{r21f55865, current, 4, 1}, {current, r21f55865, 1, 1}, {afb84e41, current, 4, 1}, {current, afb84e41, 1, 1},
-		{d59d7776, current, 4, 1}, {current, d59d7776, 1, 1},
+		{r0652077, current, 4, 1}, {r6691710f, current, 4, 1}, {r21f55865, current, 4, 1}, {afb84e41, current, 4, 1},
+		{d59d7776, current, 4, 1}, {current, lastRelease, 1, 1},
 	} {
 		t.Run(fmt.Sprintf("%s to %s/groups=%d/id=%d", test.from.name, test.to.name, test.groups, test.id), func(t *testing.T) {
 			t.Parallel()
@@ -157,13 +156,13 @@ func TestAddressesThatAreRefusedNow(t *testing.T) {
 	}
 	c.start(t, a7f6501)
 	state := store(t, c[0].process)
+	c.kill()
 	for _, r := range c {
-		r.kill()
 		require.ErrorContains(t, r.open(t, current), fmt.Sprintf("Address %q", r.Address))
 		r.kill()
 		r.Address, r.Members = proper[r.ID], proper
-		cluster{r}.start(t, current)
 	}
+	c.start(t, current)
 	c.awaitMembers(t)
 	state.check(t, c[0].process)
 }
