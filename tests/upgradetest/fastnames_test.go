@@ -56,22 +56,21 @@ func TestStoredFastNamesBecomeFree(t *testing.T) {
 	}
 }
 
-// Removing the last old replica raises the feature level, while its process may still rely on its locks.
+// The feature level rises without a frozen replica, whose process may still rely on its locks.
 func TestFrozenHolderOfAFastName(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, protocol.Replica{Groups: 4}, 1, 2, 3)
-	holder := c[2]
+	majority, holder := c[:2], c[2]
 	holder.TTL = 15 * time.Second
 	c.start(t, a7f6501)
-	c[0].restart(t, current)
-	c[1].restart(t, current)
 	hold := holder.acquire("fast/x")
 	asked := time.Now()
 	trusted := ask[time.Duration](holder.process, "Remaining", hold)
 	require.NoError(t, holder.child.Pause())
 
-	c[0].must("Remove", holder.ID)
-	c[:2].awaitMaxLevel()
+	majority.kill()
+	majority.start(t, current)
+	majority.awaitMaxLevel()
 	t.Logf("the fast tier began with %v of the holder's lease left", trusted-time.Since(asked))
 	next := c[0].acquire(hold.Name)
 	require.GreaterOrEqual(t, time.Since(asked), trusted, "granted while the frozen process could rely on it")

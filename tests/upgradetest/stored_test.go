@@ -88,6 +88,7 @@ func testDirectories(t *testing.T, old *release, options protocol.Replica) {
 		}
 	}
 	c[:2].start(t, current)
+	c[:2].awaitMaxLevel() // without the holder, which was last seen with the old release
 	c[0].requireSees(hold)
 	c[1].requireSees(hold)
 	c[2:].start(t, current)
@@ -95,6 +96,28 @@ func testDirectories(t *testing.T, old *release, options protocol.Replica) {
 	c.awaitMembers(t)
 	c.awaitMaxLevel()
 	state.check(t, holder.process)
+}
+
+// In each release, a cluster stays at a low feature level until all of its members have started once.
+func TestDirectoriesWithAMemberMissing(t *testing.T) {
+	forReleasesSince(t, a7f6501, testDirectoriesWithAMemberMissing)
+}
+
+func testDirectoriesWithAMemberMissing(t *testing.T, old *release) {
+	c := newCluster(t, protocol.Replica{Groups: 2, SnapshotEntries: snapshotEntries}, 1, 2, 3)
+	majority, missing := c[:2], c[2:]
+	majority.start(t, old)
+	state := store(t, c[0].process)
+	majority.compact(t)
+	require.LessOrEqual(t, c[0].levels().InForce, 3)
+	majority.kill()
+
+	majority.start(t, current)
+	majority.awaitMaxLevel()
+	c[1].requireSees(c[0].acquire("fast/x"))
+	missing.start(t, current)
+	c.awaitMembers(t)
+	state.check(t, c[2].process)
 }
 
 // backupTTL is short, since a restore waits that long.
