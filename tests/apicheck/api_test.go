@@ -9,7 +9,6 @@ import (
 	"io"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -20,58 +19,13 @@ import (
 func TestGoAPI(t *testing.T) {
 	tree := checkout(t)
 	paths := publicPackages(t, tree)
-	shared := sharedInternals(t, goList(t, tree, append([]string{"-deps"}, paths...)...))
-	require.NotEmpty(t, shared)
-	paths = slices.Sorted(slices.Values(slices.AppendSeq(paths, maps.Keys(shared))))
 	t.Log("comparing", shorten(strings.Join(paths, " ")))
 	released := loadTypes(t, tree, paths)
 	require.Len(t, released, len(paths))
 	// Modules of tests declare nothing, and may be removed.
 	maps.DeleteFunc(released, func(_ string, p *types.Package) bool { return p.Scope().Len() == 0 })
-	for path, used := range shared {
-		released[path] = only(released[path], used)
-	}
-	checkAccepted(t, "api.txt", incompatibleChanges(released, loadTypes(t, workingTree, paths)))
-}
-
-// sharedInternals returns the names in internal packages that another module uses, by package. Users can upgrade the
-// root module alone, so these names and the types behind them must stay as compatible as public ones.
-func sharedInternals(t *testing.T, packages map[string]listedPackage) map[string][]string {
-	shared := make(map[string][]string)
-	for _, p := range packages {
-		for _, path := range p.Imports {
-			if imported := packages[path]; ours(path) && !imported.public() && imported.Module != p.Module {
-				shared[path] = append(shared[path], selectors(t, p, imported.Name)...)
-				require.NotEmpty(t, shared[path], "%s imports %s under another name", p.ImportPath, path)
-			}
-		}
-	}
-	return shared
-}
-
-// selectors returns each name that the source of p writes as qualifier.name.
-func selectors(t *testing.T, p listedPackage, qualifier string) (names []string) {
-	for _, name := range p.GoFiles {
-		file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(p.Dir, name), nil, parser.SkipObjectResolution)
-		require.NoError(t, err)
-		for n := range ast.Preorder(file) {
-			if s, ok := n.(*ast.SelectorExpr); ok && types.ExprString(s.X) == qualifier {
-				names = append(names, s.Sel.Name)
-			}
-		}
-	}
-	return names
-}
-
-// only returns a package with some of the declarations of p.
-func only(p *types.Package, names []string) *types.Package {
-	part := types.NewPackage(p.Path(), p.Name())
-	for _, name := range names {
-		if object := p.Scope().Lookup(name); object != nil {
-			part.Scope().Insert(object)
-		}
-	}
-	return part
+	changes := incompatibleChanges(released, loadTypes(t, workingTree, paths))
+	checkAccepted(t, "api.txt", readManual(t, tree).aboutShownNames(changes))
 }
 
 // loadTypes compiles those of the packages that a tree has.

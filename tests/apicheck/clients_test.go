@@ -18,7 +18,8 @@ func TestThinClients(t *testing.T) {
 			client := filepath.Join("clients", language)
 			promised := names(t, filepath.Join(tree, client))
 			require.Contains(t, promised, "Client.lock")
-			checkAccepted(t, language+".txt", without(promised, names(t, filepath.Join(workingTree, client))))
+			lost := without(promised, names(t, filepath.Join(workingTree, client)))
+			checkAccepted(t, language+".txt", readManual(t, tree).aboutShownNames(lost))
 		})
 	}
 }

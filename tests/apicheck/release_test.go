@@ -49,8 +49,7 @@ func output(t *testing.T, dir, program string, args ...string) []byte {
 
 type listedPackage struct {
 	ImportPath, Name, Dir, Export string
-	GoFiles, Imports              []string
-	TestImports, XTestImports     []string
+	GoFiles                       []string
 	Module                        struct{ Path, Version string }
 }
 
@@ -86,7 +85,7 @@ func goList(t *testing.T, tree string, args ...string) map[string]listedPackage 
 }
 
 func runGoList(t *testing.T, tree string, args []string) map[string]listedPackage {
-	out := output(t, tree, "go", append([]string{"list", "-json=ImportPath,Name,Dir,Export,GoFiles,Imports,TestImports,XTestImports,Module"}, args...)...)
+	out := output(t, tree, "go", append([]string{"list", "-json=ImportPath,Name,Dir,Export,GoFiles,Module"}, args...)...)
 	packages := make(map[string]listedPackage)
 	for decoder := json.NewDecoder(bytes.NewReader(out)); decoder.More(); {
 		var p listedPackage

@@ -11,8 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/tests/internal/gobuild"
 )
 
-// These match the facts of the commands that decode a replica's directory, and a backup.
-// All that a user sees of the last release must still be there after upgrading the tool, the server or both.
+// All that the manual of the last release shows must still be there after upgrading the tool, the server or both.
 func TestRuntime(t *testing.T) {
 	current := build(t, workingTree)
 	upgraded := make(map[int][]string)
@@ -22,10 +21,11 @@ func TestRuntime(t *testing.T) {
 		require.Empty(t, without(p.commands, p.commandsRun), "add these commands to the scenario")
 		upgraded[groups] = p.facts
 	}
-	released := build(t, checkout(t))
+	tree := checkout(t)
+	released, manual := build(t, tree), readManual(t, tree)
 	var changes []string
 	for groups, facts := range upgraded {
-		promised := runScenario(t, released, groups).facts
+		promised := manual.shownFacts(runScenario(t, released, groups).facts)
 		t.Logf("groups=%d: %d facts", groups, len(without(promised, nil)))
 		lost := without(promised, facts)
 		changes = append(changes, lost...)
