@@ -70,20 +70,7 @@ groups:
       - alert: QuorumlockTooFewVoters
         # With Discover, a voter that has failed is removed, so the two alerts above see no missing voter. A pod in a crash
         # loop votes now and then, which would reset a `for`. So this asks for five of the last ten minutes.
-        #
-        # The second part is for releases up to afb84e41, which do not export voters_wanted. It counts the instances that
-        # have been ready for long enough to vote, and whose release can host a replica. Two more of them allow two more voters.
-        expr: |
-          count_over_time((
-            count by (job) (quorumlock_voters_wanted > quorumlock_voters)
-            or
-            (max by (job) (quorumlock_voters) < 5) + 2 <= count by (job) (
-              quorumlock_ready == 1
-                and quorumlock_ready offset 2m == 1
-                and quorumlock_founded_timestamp_seconds
-                unless quorumlock_max_level < on (job) group_left max by (job) (quorumlock_level)
-            )
-          )[10m:30s]) >= 10
+        expr: count_over_time(count by (job) (quorumlock_voters_wanted > quorumlock_voters)[10m:30s]) >= 10
         labels:
           severity: warning
         annotations:
@@ -216,7 +203,6 @@ groups:
       - alert: QuorumlockCertificateExpires
         # Fires in the last twentieth of the lifetime, and at most seven days ahead. Vault Agent renews as late as about
         # nine tenths into the lifetime. If your issuer renews earlier, lower the divisor to be warned earlier.
-        # Releases up to 0652077 export no start time, so only the seven days apply to them.
         expr: |
           quorumlock_certificate_expiry_timestamp_seconds - time() < 7 * 86400
             unless quorumlock_certificate_expiry_timestamp_seconds - time()
@@ -266,37 +252,19 @@ groups:
         # new processes can only call that run unknown. But Prometheus knows until when an old process was there to run it.
         # That part ends with the next run, or after three hours. It takes the recording rule's last value, because an earlier
         # value can be too high: Prometheus marks a removed target as stale up to two scrapes late.
-        #
-        # The last part is for releases up to 21f55865, which export only the counter. A new process may skip a run before
-        # its first scrape, which increase() misses.
         expr: |
           max by (job, name, exported_name) (max_over_time(quorumlock_job_last_skip_timestamp_seconds[1h])) > time() - 3600
           or
           max by (job, name, exported_name) (max_over_time(quorumlock_job_last_unknown_timestamp_seconds[1h]))
             > 15 + max by (job, name, exported_name) (last_over_time(job_name:quorumlock_job_last_seen_timestamp_seconds:max5m[3h]))
-          or
-          count by (job, name, exported_name) (
-            (
-              increase(quorumlock_job_skips_total[1h]) > 0
-                or (max_over_time(quorumlock_job_skips_total[1h]) > 0 unless max_over_time(quorumlock_job_skips_total[1h] offset 1h))
-            ) unless max_over_time(quorumlock_job_last_skip_timestamp_seconds[1h])
-          )
         labels:
           severity: warning
         annotations:
           summary: The scheduled job {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} has skipped a run
           description: It will not be made up. The log has its planned time, in the line `runs skipped` or `no record of earlier runs`.
       - alert: QuorumlockJobFailed
-        # A frequent job can lose every second run, and never be overdue. The counter is for releases up to 21f55865.
-        expr: |
-          max by (job, name, exported_name) (max_over_time(quorumlock_job_last_failure_timestamp_seconds[1h])) > time() - 3600
-          or
-          count by (job, name, exported_name) (
-            (
-              increase(quorumlock_job_failures_total[1h]) > 0
-                or (max_over_time(quorumlock_job_failures_total[1h]) > 0 unless max_over_time(quorumlock_job_failures_total[1h] offset 1h))
-            ) unless max_over_time(quorumlock_job_last_failure_timestamp_seconds[1h])
-          )
+        # A frequent job can lose every second run, and never be overdue.
+        expr: max by (job, name, exported_name) (max_over_time(quorumlock_job_last_failure_timestamp_seconds[1h])) > time() - 3600
         labels:
           severity: info
         annotations:

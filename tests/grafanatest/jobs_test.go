@@ -142,21 +142,3 @@ func TestSingletonAlert(t *testing.T) {
 		require.Equal(t, c.fires, slices.Contains(stillFiring, "SingletonFailing"), name)
 	}
 }
-
-func TestSkippedAndFailedAlertsOfEarlierReleases(t *testing.T) {
-	for name, c := range map[string]struct {
-		counts [3]float64 // from the minutes 0, 70 and 80
-		want   []int
-	}{
-		"a new process":                    {[3]float64{-1, 0, 0}, nil},
-		"a skip":                           {[3]float64{0, 1, 1}, []int{70, 129}},
-		"a skip before the first scrape":   {[3]float64{-1, 1, 1}, []int{70, 129}},
-		"the process stops after its skip": {[3]float64{-1, 1, -1}, []int{70, 129}},
-		"an old skip, and failed scrapes":  {[3]float64{1, -1, 1}, []int{0, 59}},
-		"an old skip, and a restart":       {[3]float64{1, 0, 0}, []int{0, 59}},
-	} {
-		values := func(_ float64, m int) [2]float64 { return [2]float64{0, c.counts[min(max(m-60, 0)/10, 2)]} }
-		require.Equal(t, c.want, firing(t, "QuorumlockJobSkipped", "quorumlock_job_skips_total", values), name)
-		require.Equal(t, c.want, firing(t, "QuorumlockJobFailed", "quorumlock_job_failures_total", values), name)
-	}
-}

@@ -63,15 +63,13 @@ func TestTooFewVotersBySamples(t *testing.T) {
 		ready       int // instances
 		tooOld      int // of those
 		voters      func(at time.Duration) float64
-		wanted      float64 // 0 for a release without that metric
+		wanted      float64
 		shouldAlert bool
 	}{
 		{name: "crash loop", ready: 2, voters: crashLoop, wanted: 3, shouldAlert: true},
-		{name: "earlier release, one voter of three", ready: 3, voters: always(1), shouldAlert: true},
-		{name: "earlier release, three voters of five", ready: 5, voters: always(3), shouldAlert: true},
-		{name: "earlier release, two instances", ready: 2, voters: always(1)},
-		{name: "earlier release, four instances", ready: 4, voters: always(3)},
-		{name: "earlier release, nine instances", ready: 9, voters: always(5)},
+		{name: "one voter of three", ready: 3, voters: always(1), wanted: 3, shouldAlert: true},
+		{name: "three voters of five", ready: 5, voters: always(3), wanted: 5, shouldAlert: true},
+		{name: "four instances", ready: 4, voters: always(3), wanted: 3},
 		{name: "one instance is too old to vote", ready: 3, tooOld: 1, voters: always(1), wanted: 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -90,9 +88,7 @@ func TestTooFewVotersBySamples(t *testing.T) {
 				}
 				s.sample("quorumlock_ready", job, "remote client", 1)
 				s.sample("quorumlock_voters", job, instance(1), c.voters(at))
-				if c.wanted != 0 {
-					s.sample("quorumlock_voters_wanted", job, instance(1), c.wanted)
-				}
+				s.sample("quorumlock_voters_wanted", job, instance(1), c.wanted)
 			}
 			fired, firing := s.evaluate(t)
 			if c.shouldAlert {
