@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
@@ -106,6 +107,9 @@ func (w *world) operate(d dice) {
 
 // raiseTokens raises the tokens. If that succeeds, the floor must have reached the clock, and a later grant must pass it.
 func (w *world) raiseTokens(ctx context.Context, l *life, d dice) {
+	if w.beginsBelow(9) && !proc.IsClosed(w.upgraded) { // those releases could not raise tokens
+		return
+	}
 	foreign := session.TokenAt(time.Now())
 	floor, err := l.node.Admin().RaiseTokens(ctx, byOperator)
 	if err != nil {

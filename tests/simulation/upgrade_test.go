@@ -64,18 +64,22 @@ func (w *world) upgradeTogether() {
 	w.countReplicas()
 }
 
-// Upgrades are rare, so the fixed seeds of TestSimulation do not begin from every release.
+// Upgrades are rare, so the fixed seeds of TestSimulation do not begin from every release, nor have every kind of upgrade.
 func TestUpgradeFromEachRelease(t *testing.T) {
 	t.Parallel()
-	for _, level := range releasedLevels {
+	run := func(level byte, together bool) {
 		seed := uint64(100) // above those of TestSimulation
-		for newPlan(seed).FirstLevel != level {
+		for p := newPlan(seed); p.FirstLevel != level || p.upgradesTogether() != together; p = newPlan(seed) {
 			seed++
 		}
-		t.Run(fmt.Sprintf("level=%d/seed=%d", level, seed), func(t *testing.T) {
+		t.Run(fmt.Sprintf("level=%d/together=%t/seed=%d", level, together, seed), func(t *testing.T) {
 			for _, v := range check(play(t, newPlan(seed))) {
 				t.Error(v)
 			}
 		})
 	}
+	for _, level := range releasedLevels {
+		run(level, level < wire.FloorVersion)
+	}
+	run(10, false /* together */)
 }
