@@ -145,6 +145,7 @@ func TestBootHaltsAReplicaBelowTheFloor(t *testing.T) {
 		}
 		synctest.Wait()
 		require.ErrorIs(t, nodes[5].Status().Err, quorumlock.ErrFormat)
+		require.ErrorContains(t, nodes[5].Status().Err, fmt.Sprint("reached feature level ", wire.FloorVersion))
 		require.ErrorIs(t, old.Err(), quorumlock.ErrLost)
 		h := simtest.Acquired(t, nodes[1], "job")
 		require.Greater(t, h.Token(), old.Token())
@@ -164,7 +165,7 @@ func TestNoLevelWaitsForAMemberBelowTheFloor(t *testing.T) {
 		})
 		c.Each(func(n *testcluster.Node) { n.Start() })
 		testenv.Eventually(t, "the grace period begins", func() bool { return log.Has("grace period") })
-		c.Crash(c.Nodes[2])
+		c.Stop(c.Nodes[2])
 		for _, n := range c.Running() {
 			require.NoError(t, n.Ready(simtest.Soon(t)))
 			require.Equal(t, wire.FloorVersion, n.Status().Level)
