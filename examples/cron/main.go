@@ -2,7 +2,8 @@
 //
 //	QUORUMLOCK_DEV=1 go run ./examples/cron
 //
-// To see that each report is written once, run this in three terminals, with the ports 7001, 7002 and 7003 in the second line:
+// To see that each report is written once, run this in three terminals. Change the port of QUORUMLOCK_ADDRESS to 7002 and 7003
+// in the other two. They warn until all three run, and begin about 13 s later.
 //
 //	export QUORUMLOCK_DISCOVER=127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
 //	QUORUMLOCK_ADDRESS=127.0.0.1:7001 go run ./examples/cron

@@ -2,12 +2,14 @@
 //
 //	QUORUMLOCK_DEV=1 go run ./examples/singleton
 //
-// To see it move, run this in three terminals, with the ports 7001, 7002 and 7003 in the second line. Then stop the one that exports.
+// To see it move, run this in three terminals. Change the port of QUORUMLOCK_ADDRESS to 7002 and 7003 in the other two.
+// They warn until all three run, and begin about 13 s later. Then stop the one that exports.
 //
 //	export QUORUMLOCK_DISCOVER=127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
 //	QUORUMLOCK_ADDRESS=127.0.0.1:7001 go run ./examples/singleton
 //
-// The instances share the SQLite file exports.db, which stands for your database.
+// The instances share the SQLite file exports.db, which stands for your database. Delete it before you go back to a single
+// process, whose tokens are lower than those of any cluster.
 package main
 
 import (
