@@ -26,8 +26,8 @@ func parseDiscover(value, ownAddress string) (discoverFunc, error) {
 	}
 	for _, entry := range entries {
 		if err := hostport.CheckResolvable("QUORUMLOCK_DISCOVER", entry); err != nil {
-			return nil, fmt.Errorf("%w. Only commas and white space separate addresses, so a semicolon or the dash of a YAML list is read as "+
-				"an address, or as a part of one. Give one name that has the addresses of all instances, and their port, as in app-peers:7000. "+
+			return nil, fmt.Errorf("%w. Separate addresses with commas, and not with semicolons or as a YAML list. "+
+				"Give one name that has the addresses of all instances, and their port, as in app-peers:7000. "+
 				"Or list every instance, as in 10.0.0.1:7000,10.0.0.2:7000,10.0.0.3:7000", err)
 		}
 	}

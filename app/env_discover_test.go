@@ -58,8 +58,8 @@ func TestDiscoverRefusesAWrongList(t *testing.T) {
 	for _, c := range []struct{ discover, address, says string }{
 		{"app-1:7000,app-2", "", `QUORUMLOCK_DISCOVER "app-2": must be host:port`},
 		{"app-1,app-2,app-3:7000", "", "Or list every instance"},
-		{"app-1:7000;app-2:7000", "", "too many colons in address. Only commas and white space separate addresses, so a semicolon"},
-		{"- app-1:7000\n- app-2:7000\n", "", `"-": must be host:port: missing port in address. Only commas and white space separate addresses`},
+		{"app-1:7000;app-2:7000", "", "too many colons in address. Separate addresses with commas, and not with semicolons"},
+		{"- app-1:7000\n- app-2:7000\n", "", `"-": must be host:port: missing port in address. Separate addresses with commas, and not with semicolons or as a YAML list`},
 		{"http://app-1:7000,http://app-2:7000", "", `without "http://"`},
 		{"1=app-1:7000,2=app-2:7000", "", `"1=app-1" is not a host name`},
 		{"0.0.0.0:7001,0.0.0.0:7002", "", "no other machine can dial 0.0.0.0"},

@@ -115,6 +115,6 @@ func TestPrivateKeyInTheWrongFileIsNotShown(t *testing.T) {
 
 func TestMissingTLSFileIsNamedByItsOption(t *testing.T) {
 	err := openError(t, quorumlock.TLSFiles{Key: "missing.key"})
-	require.ErrorContains(t, err, "TLS.Key: must be the path of a PEM file: "+syscall.ENOENT.Error())
+	require.ErrorContains(t, err, "TLS.Key: must be the path of a PEM file, and not its content: "+syscall.ENOENT.Error())
 	require.NotContains(t, err.Error(), "missing.key")
 }

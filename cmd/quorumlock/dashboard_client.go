@@ -75,7 +75,7 @@ func (dc *dashboardClient) init() (err error) {
 	for _, line := range dc.headers {
 		key, value, ok := strings.Cut(typed.Value(line), ":")
 		if !ok {
-			return fmt.Errorf("%w: a header must have the form \"Name: value\"", errUsage) // omit the value, which may be a secret
+			return fmt.Errorf("%w: -header and QUORUMLOCK_HEADER must have the form \"Name: value\"", errUsage) // omit the value, which may be a secret
 		}
 		dc.header.Add(strings.TrimSpace(key), strings.TrimSpace(value))
 	}

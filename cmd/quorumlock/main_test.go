@@ -466,7 +466,7 @@ func TestBadArguments(t *testing.T) {
 			{"run -url http://127.0.0.1:1 a no-such-command-here", exitNotFound, "not found"},
 			{"run -url http://127.0.0.1:1 a ./main.go", exitCannotExecute, "main.go"},
 			{"run -url http://127.0.0.1:1 a true", exitNotStarted, "refused"},
-			{"status -cacert /nonexistent -url https://x", exitFailed, "-cacert: must be the path of a PEM file: "},
+			{"status -cacert /nonexistent -url https://x", exitFailed, "-cacert: must be the path of a PEM file, and not its content: "},
 		} {
 			code, _, errs := tried(t, strings.Fields(c.args)...)
 			require.Equal(t, c.code, code, "%s: %s", c.args, errs)

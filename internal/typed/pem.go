@@ -19,7 +19,7 @@ func PEM(b []byte) []byte { return bytes.ReplaceAll(Text(b), []byte(byteOrderMar
 func ReadPEMFile(path string) ([]byte, error) {
 	content, err := os.ReadFile(path)
 	if err != nil {
-		return nil, fmt.Errorf("must be the path of a PEM file: %w", errors.Unwrap(err))
+		return nil, fmt.Errorf("must be the path of a PEM file, and not its content: %w", errors.Unwrap(err))
 	}
 	return content, nil
 }

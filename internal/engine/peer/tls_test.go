@@ -501,7 +501,7 @@ func brokenFiles(t *testing.T, ca, other *testca.Authority) map[string]broken {
 	_, strange, err := ca.Sign(testca.Hosts("a.test"))
 	require.NoError(t, err)
 	return map[string]broken{
-		"no certificate":       {func(dir string) { require.NoError(t, os.Remove(filepath.Join(dir, testca.Cert))) }, "TLS.Cert: must be the path of a PEM file: "},
+		"no certificate":       {func(dir string) { require.NoError(t, os.Remove(filepath.Join(dir, testca.Cert))) }, "TLS.Cert: must be the path of a PEM file, and not its content: "},
 		"an empty certificate": {write(testca.Cert, ""), "TLS.Cert "},
 		"another's key":        {write(testca.Key, string(strange)), "private key does not match public key"},
 		"no key in it":         {write(testca.Key, "key"), "failed to find any PEM data in key input"},
@@ -520,7 +520,7 @@ func brokenFiles(t *testing.T, ca, other *testca.Authority) map[string]broken {
 // All that is wrong is told at once.
 func TestLoadCertificatesListsEveryFault(t *testing.T) {
 	_, err := LoadCertificates(TLSFiles{Key: "nowhere"}, Identity{})
-	for _, want := range []string{"TLS.Cert is empty", "TLS.Key: must be the path of a PEM file: ", "TLS.CA is empty"} {
+	for _, want := range []string{"TLS.Cert is empty", "TLS.Key: must be the path of a PEM file, and not its content: ", "TLS.CA is empty"} {
 		require.ErrorContains(t, err, want)
 	}
 }

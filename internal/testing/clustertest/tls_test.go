@@ -285,7 +285,7 @@ func TestTLSOptions(t *testing.T) {
 		spoil func(*quorumlock.TLSFiles) error
 		want  string
 	}{
-		"no file":           {func(f *quorumlock.TLSFiles) error { return os.Remove(f.CA) }, "TLS.CA: must be the path of a PEM file: "},
+		"no file":           {func(f *quorumlock.TLSFiles) error { return os.Remove(f.CA) }, "TLS.CA: must be the path of a PEM file, and not its content: "},
 		"no name":           {func(f *quorumlock.TLSFiles) error { f.Key = ""; return nil }, "TLS.Key is empty"},
 		"another key":       {func(f *quorumlock.TLSFiles) error { return os.WriteFile(f.Key, strange, 0o600) }, "private key does not match public key"},
 		"no authority":      {func(f *quorumlock.TLSFiles) error { return os.WriteFile(f.CA, nil, 0o600) }, "it holds no certificate in PEM"},
