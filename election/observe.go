@@ -106,7 +106,8 @@ func Observe(ctx context.Context, node *quorumlock.Node, name string) iter.Seq2[
 	}
 }
 
-// An observer derives the leader of one election from Watch events.
+// An observer derives the leader of one election from Watch events. A replica of 21f55865 or afb84e41, which no handshake
+// can tell from d59d7776, matches the name as a prefix. So the observer skips the events of other locks.
 type observer struct {
 	node        *node.Node
 	name        string
@@ -166,14 +167,18 @@ func (o *observer) handleEvent(e quorumlock.Event) {
 	switch e.Kind {
 	case quorumlock.EventSnapshot:
 		for _, l := range e.Locks {
-			o.current, o.requestSeq = leaderFromLock(l)
+			if l.Name == o.name {
+				o.current, o.requestSeq = leaderFromLock(l)
+			}
 		}
 	case quorumlock.EventSynced:
 		o.synced = true
 	case quorumlock.EventMissed:
 		o.current, o.synced = Leader{}, false
 	default:
-		o.applyChange(e)
+		if e.Name == o.name {
+			o.applyChange(e)
+		}
 	}
 }
 
