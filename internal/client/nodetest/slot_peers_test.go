@@ -14,7 +14,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
@@ -67,7 +66,7 @@ func withPeerTap(t *testing.T, test func(t *testing.T, l *simtest.Links, tap *pe
 	synctest.Test(t, func(t *testing.T) {
 		tap := new(peerTap)
 		nodes := simtest.NewLog(1, 5).OpenAllWrapped(t, func(h raft.Host) raft.Host { return tappedHost{h, tap} })
-		simtest.AwaitFeatureLevel(t, nodes, wire.Version)
+		simtest.Elapse(time.Second) // in the first moments of a cluster, clients dial more often than these tests allow
 		synctest.Wait()
 		test(t, simtest.NewLinks(nodes), tap, simtest.SlotOrder(nodes[1], 0))
 	})
