@@ -60,10 +60,13 @@ func TestInstanceThatCannotHostIsInvitedRarely(t *testing.T) {
 
 func TestRollbackToALowerFeatureLevel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := testcluster.New(t, testcluster.Discover(2)).Up()
+		const floor = wire.Version - 1 // as it will be once there is a level above today's floor
+		d := testcluster.New(t, testcluster.Discover(2))
+		d.Configure = func(o *quorumlock.Options) { probe.Imitate(o, floor, wire.Version) }
+		d.Up()
 		newer, old := d.Except(), d.Running()[0].Status().ClusterID
 		token := newer[0].Hold("name").Token()
-		d.Configure = func(o *quorumlock.Options) { probe.Tune(o, wire.Version-1, 0) }
+		d.Configure = func(o *quorumlock.Options) { probe.Imitate(o, floor, floor) }
 		for _, in := range newer {
 			older := d.Add(1)[0]
 			require.NoError(t, older.Ready(testenv.Within(t, 5*time.Second)))
