@@ -145,8 +145,7 @@ var (
 	// the cluster was bootstrapped with, and for a group that does not exist.
 	ErrGroups = errs.ErrGroups
 	// ErrFormat is returned when the log, a snapshot or a backup has an unknown format: either a newer version wrote
-	// it, or it is corrupt. It is also returned for a name with FastPrefix until all replicas are upgraded to support
-	// the fast tier (unreplicated locks).
+	// it, or it is corrupt. A client also returns it if it reaches only replicas of a release that is too old.
 	ErrFormat = errs.ErrFormat
 )
 

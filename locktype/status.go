@@ -67,7 +67,7 @@ type Status struct {
 	MemberChanges []MemberChange
 	// ClusterID distinguishes this cluster from all others, including those with the same name and those restored from
 	// its backups. It is always empty on a remote client. On a replica it is empty until the replica has applied it from the
-	// log. A cluster has no ID while some of its replicas run a release that is too old.
+	// log.
 	ClusterID string
 	// QuorumOnOneMachine reports that one machine hosts a quorum of three or more voters, which Warnings then names. It is
 	// only detected with Options.Discover, and not for voters at loopback addresses.

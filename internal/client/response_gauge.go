@@ -13,7 +13,7 @@ type responseGauge struct {
 	manager *session.Manager
 
 	mu       sync.Mutex    // a leaf lock
-	conn     *muxConn      // nil if the replica is too old to answer pings
+	conn     *muxConn      // nil before the first link
 	baseline time.Duration // how long the handshake of conn took, less its time in queues
 	pingedAt time.Duration // uptime of the gauge's last ping
 	slowest  time.Duration // the slowest recent answer, or 0 if none was slow
