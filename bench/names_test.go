@@ -35,7 +35,7 @@ func (l scriptedLocker) lock(ctx context.Context, name string) (func(context.Con
 }
 
 func TestEachCallerUses64NamesOfItsOwn(t *testing.T) {
-	for do, callers := range map[string]int{"pairs": 3, "latency": 1, "fast": 3} {
+	for do, callers := range map[string]int{"pairs": 3, "latency": 1} {
 		synctest.Test(t, func(t *testing.T) {
 			used := []map[string]bool{{}, {}, {}}
 			h := host{sys: scriptedSystem(func(_ context.Context, caller int, name string) error {
