@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/golang-migrate/migrate/v4 v4.20.1
-	github.com/quorumlock/quorumlock v0.0.0-20270108211637-f1cd5082a6c7
+	github.com/quorumlock/quorumlock v0.0.0-20270109023331-5a4884fce38b
 	github.com/stretchr/testify v1.12.1
 	golang.org/x/sync v0.25.0
 )
