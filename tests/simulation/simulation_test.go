@@ -26,6 +26,12 @@ func TestSimulation(t *testing.T) {
 		string(earlyBreak), keyMoved, balanceAfterFault)...)
 }
 
+// With this seed, a new replica is cut off for long before it is added. It must then become ready at once.
+func TestReplicaIsReadySoonAfterItsFirstContact(t *testing.T) {
+	t.Parallel()
+	reportViolations(t, play(t, newPlan(1799462261932163832)))
+}
+
 func TestRealReplicas(t *testing.T) {
 	besideSimulatedLogs(t)
 	simulate(t, testenv.Sized(t, 12, 3), func(t *testing.T, p *Plan) *History { return playOn(t, newRealPlatform, p) }, newRealPlan, balanceAfterFault)

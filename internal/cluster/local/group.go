@@ -68,7 +68,8 @@ func (g *Group) RetryRead(ctx context.Context, read func(context.Context) error)
 		if g.RaftLog() != nil {
 			err = read(attemptCtx)
 		}
-		if attemptCtx.Err() != nil {
+		// An expiry without contact says nothing about the round trip. A long attempt would outlast the end of the outage.
+		if attemptCtx.Err() != nil && localState.InContact(g.Index) {
 			attempt.RecordTimeout()
 		}
 		cancel()
