@@ -15,7 +15,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -60,7 +59,7 @@ func newCrowd(t *testing.T, seed uint64) *crowd {
 		c.processors[o.ReplicaID] = opening
 		probe.InstallSchedulingDelay(o, opening.measuredDelay)
 	})
-	simtest.AwaitFeatureLevel(t, nodes, wire.Version)
+	simtest.AwaitReady(t, nodes)
 	c.links = simtest.NewLinks(nodes)
 	t.Cleanup(func() {
 		for _, client := range c.clients {

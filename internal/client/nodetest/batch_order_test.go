@@ -12,7 +12,6 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
@@ -42,7 +41,7 @@ func TestConcurrentStrictCallsAwaitNoRetransmission(t *testing.T) {
 		s := simtest.NewLog(1, 5)
 		s.Latency = time.Millisecond
 		nodes := s.OpenAllWrapped(t, func(h raft.Host) raft.Host { return unevenHost{h, new(atomic.Int32)} })
-		simtest.AwaitFeatureLevel(t, nodes, wire.Version)
+		simtest.AwaitReady(t, nodes)
 		client := simtest.WatchClient(t, simtest.NewLinks(nodes), nil, 2)
 		defer client.Close()
 		require.NoError(t, lockWithin(client.Node, "start", quorumlock.DefaultElectionTimeout))

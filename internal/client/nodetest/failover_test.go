@@ -18,7 +18,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -43,7 +42,7 @@ var illnesses = map[string]func(s *simtest.Sim, l *simtest.Links, id uint64){
 // inIllSim runs a test with clients that have addresses of their own, and count their attempts.
 func inIllSim(t *testing.T, groups int, test func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func(addresses ...uint64) (*quorumlock.Node, *atomic.Int32))) {
 	simtest.RunWith(t, func(o *quorumlock.Options, _ func() time.Duration) { o.Groups = groups }, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
-		simtest.AwaitFeatureLevel(t, nodes, wire.Version)
+		simtest.AwaitReady(t, nodes)
 		synctest.Wait()
 		l := simtest.NewLinks(maps.Clone(nodes))
 		var clients []*quorumlock.Node

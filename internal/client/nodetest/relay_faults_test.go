@@ -15,7 +15,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
-	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -111,7 +110,7 @@ func TestQuietClientOutlivesARelayThatCannotReachTheOwner(t *testing.T) {
 					}
 					l.Serving.Wait()
 				}()
-				simtest.AwaitFeatureLevel(t, nodes, wire.Version)
+				simtest.AwaitReady(t, nodes)
 				order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
 				client := simtest.WatchClient(t, l, nil, order[4], order[3], order[2], order[1], order[0])
 				defer client.Close()

@@ -18,7 +18,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
@@ -45,7 +44,7 @@ func inIdleCluster(t *testing.T, latency time.Duration, test func(t *testing.T, 
 			simtest.CloseAll(t, nodes)
 			c.links.Serving.Wait()
 		})
-		simtest.AwaitFeatureLevel(t, nodes, wire.Version)
+		simtest.AwaitReady(t, nodes)
 		releaseAll(t, holdInEachSlot(t, nodes[1]))
 		synctest.Wait()
 		for slot := range shard.Slots {

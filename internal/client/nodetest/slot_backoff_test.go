@@ -14,7 +14,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
@@ -93,7 +92,7 @@ func TestStarvedReplicaRetriesItsFirstLinkAtOnce(t *testing.T) {
 		nodes := simtest.NewLog(1, 5).OpenAllWrapped(t, func(h raft.Host) raft.Host { return tappedHost{h, tap} }, func(o *quorumlock.Options) {
 			probe.InstallSchedulingDelay(o, func() time.Duration { return longestBackoffDelay })
 		})
-		simtest.AwaitFeatureLevel(t, nodes, wire.Version)
+		simtest.AwaitReady(t, nodes)
 		simtest.Elapse(3 * time.Second)
 		order := simtest.SlotOrder(nodes[1], 0)
 		simtest.Acquired(t, nodes[order[0]], simtest.NameInSlot(0, 1))

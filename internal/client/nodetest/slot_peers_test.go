@@ -66,7 +66,7 @@ func withPeerTap(t *testing.T, test func(t *testing.T, l *simtest.Links, tap *pe
 	synctest.Test(t, func(t *testing.T) {
 		tap := new(peerTap)
 		nodes := simtest.NewLog(1, 5).OpenAllWrapped(t, func(h raft.Host) raft.Host { return tappedHost{h, tap} })
-		simtest.Elapse(time.Second) // in the first moments of a cluster, clients dial more often than these tests allow
+		simtest.AwaitReady(t, nodes)
 		synctest.Wait()
 		test(t, simtest.NewLinks(nodes), tap, simtest.SlotOrder(nodes[1], 0))
 	})

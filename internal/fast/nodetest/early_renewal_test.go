@@ -12,7 +12,6 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
-	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
@@ -50,7 +49,7 @@ func TestBusyOwnerOutlastsASlowLog(t *testing.T) {
 		const busyClients, slow = 16, 1900 * time.Millisecond
 		var lag atomic.Int64
 		nodes := simtest.NewLog(1, 3).OpenAllWrapped(t, func(h raft.Host) raft.Host { return laggingHost{h, &lag} })
-		simtest.AwaitFeatureLevel(t, nodes, wire.Version)
+		simtest.AwaitReady(t, nodes)
 		l := simtest.NewLinks(nodes)
 		var holds []*quorumlock.Hold
 		for i := range busyClients {

@@ -53,7 +53,7 @@ func FuzzFrames(f *testing.F) {
 			n := s.Open(t, o)
 			defer n.Close()
 			require.NoError(t, n.Ready(simtest.Soon(t)))
-			simtest.AwaitFeatureLevel(t, map[uint64]*quorumlock.Node{1: n}, wire.Version)
+			simtest.AwaitReady(t, map[uint64]*quorumlock.Node{1: n})
 			mine, theirs := link.Pipe()
 			var serving sync.WaitGroup
 			defer serving.Wait()

@@ -324,7 +324,7 @@ func TestSessionsOfAClientAreBounded(t *testing.T) {
 		l := simtest.NewLinks(nodes)
 		defer l.Serving.Wait()
 		defer nodes[1].Close()
-		simtest.AwaitFeatureLevel(t, nodes, wire.Version)
+		simtest.AwaitReady(t, nodes)
 		l.Way.SetReachable(1)
 		b, err := simtest.OpenClient(ctx, quorumlock.Options{}, l.Dial)
 		require.NoError(t, err)

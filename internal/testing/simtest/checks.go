@@ -95,6 +95,14 @@ func inUse(n *quorumlock.Node, group int) (locks, claims int) {
 	return locks, claims
 }
 
+// AwaitReady waits until every node is ready. A group reaches its feature level earlier, when its first replica boots.
+func AwaitReady(t *testing.T, nodes map[uint64]*quorumlock.Node) {
+	t.Helper()
+	for id, n := range nodes {
+		require.NoError(t, n.Ready(testenv.Within(t, time.Minute)), "replica %d", id)
+	}
+}
+
 // AwaitFeatureLevel waits until every group of every node has reached a feature level.
 func AwaitFeatureLevel(t testing.TB, nodes map[uint64]*quorumlock.Node, level byte) {
 	t.Helper()
