@@ -45,9 +45,9 @@ func (w *realPlatform) useWrongDir(d dice, replicas []*process) {
 	var right []*disk
 	for _, p := range replicas {
 		w.stopReplica(p, pick(d, byCrash, byShutdown))
+		w.countReplicas()
 		right = append(right, w.machineOf(p).disk)
 	}
-	w.countReplicas()
 	f := w.begin(wrongDir, "", "")
 	w.runBriefly(w.newDeployment(&cluster{number: -3, name: right[0].of.name}, w.machines, true))
 	for i, p := range replicas {
