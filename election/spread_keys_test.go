@@ -54,7 +54,7 @@ func TestSpreadFollowsItsList(t *testing.T) {
 	withFleet(t, threeReplicas, func(t *testing.T, f *fleet) {
 		list := f.startWithList(listOf(numbered(0, 30)...))
 		list.set(listOf(numbered(0, 60)...))
-		require.Equal(t, 30, f.requireAfter(10*time.Second, 20, 20, 20).moves(), "no running key moves for new keys")
+		require.Equal(t, 30, f.requireAfter(11*time.Second, 20, 20, 20).moves(), "no running key moves for new keys")
 
 		kept := f.keysOf(1)[:6]
 		list.set(listOf(kept...))

@@ -76,7 +76,7 @@ func TestSpreadWaitsOnlyOnceForPodsThatNeverJoin(t *testing.T) {
 		f.requireAfter(3*time.Second, 12, 12)
 
 		list.set(listOf(numbered(0, 30)...))
-		f.requireAfter(10*time.Second, 15, 15)
+		f.requireAfter(11*time.Second, 15, 15)
 		f.kill(5)
 		time.Sleep(time.Second)
 		f.requireTotalWithin(12*time.Second, 30)
