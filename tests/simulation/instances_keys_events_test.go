@@ -123,6 +123,9 @@ func (c *controller) listDeadlyKey(e Event, d dice) {
 	endGoal()
 	endService()
 	c.listTenants()
+	// The key can still kill a process until all members have a new list. The run must not end before that, or no kubelet would
+	// restart the process.
+	pause(c.ctx, listInterval+placementTime)
 }
 
 // killAtOnce cuts a process off before its kubelet notices, so the process can tell nobody of its end.
