@@ -1,6 +1,7 @@
 package election
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 )
 
 // An Option configures Run, Campaign, Spread or Cron. Campaign uses only Value. Drain, StartingDeadline, AtLeastOnce and
@@ -25,6 +27,7 @@ type Option func(*config)
 
 type config struct {
 	value        string
+	hasValue     bool // Value was given
 	log          *slog.Logger
 	health       healthChecks
 	grace        time.Duration
@@ -77,8 +80,23 @@ func (c *config) apply(opts []Option) {
 // Value sets the text that is published with the campaign (the wait for the election's lock) and with each term (period
 // of leadership), such as the leader's address: at most quorumlock.MaxValueLen bytes of UTF-8. Term.SetValue changes it
 // for one term. The dashboard shows a lock as an election if its holder or a waiter publishes a value. Default: the
-// host name and the process ID.
-func Value(value string) Option { return func(c *config) { c.value = value } }
+// address of the election's router (see package router), or else the host name and the process ID.
+func Value(value string) Option {
+	return func(c *config) {
+		c.value = value
+		c.hasValue = true
+	}
+}
+
+// valueOf returns the value with which to request the lock of an election. defaultValue is as in Term.
+func (c *config) valueOf(node *quorumlock.Node, name string) (value, defaultValue string) {
+	if c.hasValue {
+		return c.value, ""
+	}
+	address, _ := door.Routes(node).AddressOf(name)
+	value = cmp.Or(address, c.value)
+	return value, value
+}
 
 // Logger sets the logger for the start and end of terms and for errors that Run handles. As with
 // quorumlock.Options.Logger, the handler runs in its own goroutine: if it blocks, log lines are dropped, but neither a
@@ -163,7 +181,8 @@ func Yield(agree func(request quorumlock.YieldRequest) bool) Option {
 func PreferNewest() Option { return func(c *config) { c.preferNewest = true } }
 
 // Retry sets the longest delay before Run or Spread tries again after the lead function has failed. The delay begins at
-// about 50 ms and doubles with each failure. A term that lasts longer than maxBackoff resets it. Default: 30 s.
+// about 50 ms and doubles with each failure. A term that lasts longer than maxBackoff resets it, and so does a
+// term that calls [Term.Progress]. Default: 30 s.
 func Retry(maxBackoff time.Duration) Option {
 	return func(c *config) {
 		c.retry = true

@@ -17,7 +17,8 @@ import (
 )
 
 // Spread runs each key, such as a tenant or a shard, in exactly one of the processes that call Spread with this prefix. It
-// divides the keys evenly, and calls lead in a goroutine of its own for each key that this process gets.
+// calls lead in a goroutine of its own for each key that this process gets. The processes get equally many keys, or about
+// the same load if lead reports its work with [Term.Progress]. Package router takes HTTP requests to their key's process.
 //
 // Each key is the election prefix+key, with the guarantees of [Run]. So a term has a fencing token, and [LeaderOf] and
 // [Observe] work for a key. lead must run until its context ends. That happens when the key moves, when it leaves the
@@ -42,9 +43,10 @@ import (
 //
 // Spread also accepts [Value], [Logger], [Grace], [OnIgnored] and [Watchdog].
 //
-// When ctx ends, each term continues until another process is ready to take the key, or for a second at most. Spread returns
-// when all calls of lead have returned, with an error that matches ctx's error. It returns earlier only with an error that
-// a retry cannot fix, such as ErrInvalid, ErrDenied or ErrClosed.
+// When ctx ends, each term continues until another process is ready to take the key, or for a second at most. Like
+// any term that moves, it then waits up to 8 s for its routed requests. Spread returns when all calls of lead have returned,
+// with an error that matches ctx's error. It returns earlier only with an error that a retry cannot fix, such as ErrInvalid,
+// ErrDenied or ErrClosed.
 func Spread(ctx context.Context, node *quorumlock.Node, prefix string,
 	keys func(ctx context.Context) ([]string, error),
 	lead func(ctx context.Context, key string, term *Term) error, opts ...Option) (err error) {

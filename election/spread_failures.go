@@ -85,6 +85,16 @@ func (f *keyFailures) count() int {
 	return len(f.failing)
 }
 
+func (f *keyFailures) keys() map[string]bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	keys := make(map[string]bool, len(f.failing))
+	for key := range f.failing {
+		keys[key] = true
+	}
+	return keys
+}
+
 func (f *keyFailures) sample() (keys spread.Sample) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

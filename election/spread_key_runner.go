@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/routing"
 	"github.com/quorumlock/quorumlock/internal/spread"
 )
 
@@ -19,8 +20,13 @@ type keyRunner struct {
 	session *quorumlock.Session
 	ctx     context.Context
 	end     context.CancelCauseFunc
+	gate    *routing.Gate
 
-	isHolding bool // guarded by the mutex of the set
+	// The mutex of the set guards these two.
+	isHolding bool
+	meter     *spread.Meter // nil until the first term
+
+	progress  atomic.Uint64 // of all terms
 	isPausing atomic.Bool
 
 	firstTerm *Term           // until the first campaign
@@ -36,10 +42,10 @@ func (r *keyRunner) run() {
 		return
 	}
 	if r.Deaths > 0 {
-		defer r.set.trials.begin(r.ctx, r.Claim, r.firstTerm)()
+		defer r.set.trials.begin(r.ctx, r.Claim, r.firstTerm, r.gate)()
 		defer r.end(nil)
 	}
-	loop := termLoop{campaigner: r, config: &r.set.config, log: r.set.log.With("key", r.Key), isKey: true}
+	loop := termLoop{campaigner: r, config: &r.set.config, log: r.set.log.With("key", r.Key), gate: r.gate, isKey: true}
 	hasReturned := false
 	defer func() {
 		if !hasReturned { // the function has called runtime.Goexit
@@ -61,20 +67,24 @@ func (r *keyRunner) run() {
 
 // acquire queues behind the holder from which the key moves, or else takes the key if it is free.
 func (r *keyRunner) acquire(ctx context.Context, mayQueue bool) (*Term, error) {
-	name, value := r.set.prefix+r.Key, quorumlock.Value(r.set.value)
+	name := r.set.prefix + r.Key
+	value, defaultValue := r.set.valueOf(r.set.node, name)
 	var hold *quorumlock.Hold
 	var err error
 	if mayQueue {
-		hold, err = r.session.Acquire(ctx, name, value, quorumlock.MaxQueue(1))
+		hold, err = r.session.Acquire(ctx, name, quorumlock.Value(value), quorumlock.MaxQueue(1))
 	} else {
-		hold, err = r.session.TryAcquire(ctx, name, value)
+		hold, err = r.session.TryAcquire(ctx, name, quorumlock.Value(value))
 	}
 	if err != nil {
 		return nil, err
 	}
 	r.set.setHolding(r, true)
 	termCtx, cancel := context.WithCancelCause(ctx)
-	return newTerm(r.set.node, hold, termCtx, cancel), nil
+	t := newTerm(r.set.node, hold, termCtx, cancel)
+	t.defaultValue = defaultValue
+	t.progress, t.progressBefore = &r.progress, r.progress.Load()
+	return t, nil
 }
 
 func (r *keyRunner) campaign(ctx context.Context) (*Term, error) {

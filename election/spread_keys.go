@@ -2,10 +2,14 @@ package election
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/spread"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -18,6 +22,8 @@ type keySet struct {
 	failures *keyFailures
 	trials   *keyTrials
 	outage   *outage
+	// startsWithLoad counts the keys that have brought a load from another member.
+	startsWithLoad atomic.Uint64
 
 	mu      sync.Mutex
 	runners map[string]*keyRunner
@@ -50,7 +56,7 @@ func (s *keySet) take(ctx context.Context, session *quorumlock.Session, claim sp
 	if s.runners[claim.Key] != nil || s.stopped[claim.Key] {
 		return
 	}
-	r := &keyRunner{set: s, session: session, Claim: claim}
+	r := &keyRunner{set: s, session: session, Claim: claim, gate: door.Routes(s.node).NewGate(s.prefix + claim.Key)}
 	r.ctx, r.end = context.WithCancelCause(ctx)
 	s.runners[claim.Key] = r
 	s.unsettled.Set(claim.Key, r)
@@ -62,6 +68,7 @@ func (s *keySet) take(ctx context.Context, session *quorumlock.Session, claim sp
 
 func (s *keySet) remove(r *keyRunner) {
 	r.end(nil)
+	r.gate.Remove()
 	s.failures.clear(r.Key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,6 +82,12 @@ func (s *keySet) setHolding(r *keyRunner, isHolding bool) {
 	defer s.mu.Unlock()
 	r.isHolding = isHolding
 	s.unsettled.Set(r.Key, r)
+	if r.meter == nil {
+		r.meter = spread.NewMeter(r.Load, time.Now())
+		if r.Load > 0 {
+			s.startsWithLoad.Add(1)
+		}
+	}
 	if isHolding {
 		s.holding[r.session]++
 		s.wake()
@@ -149,8 +162,13 @@ func (s *keySet) endIf(cause error, condition func(*keyRunner) bool) {
 	}
 }
 
+// endLocked lets the key's requests finish first, unless the process is unhealthy.
 func (s *keySet) endLocked(r *keyRunner, cause error) {
-	r.end(cause)
+	if errors.Is(cause, ErrUnhealthy) {
+		r.end(cause)
+	} else {
+		r.gate.Drain(func() { r.end(cause) })
+	}
 	s.unsettled.Set(r.Key, r)
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/routing"
 	"github.com/quorumlock/quorumlock/internal/spread"
 )
 
@@ -42,6 +43,17 @@ func newKeyLister(call *spreadCall, keys func(context.Context) ([]string, error)
 }
 
 func (k *keyLister) current() listing { return *k.listing.Load() }
+
+// lookUp is the routing.Lister of the spread.
+func (k *keyLister) lookUp(key string) routing.Listing {
+	switch list := k.current().list; {
+	case list == nil:
+		return routing.NoList
+	case list.Has(key):
+		return routing.Listed
+	}
+	return routing.Unlisted
+}
 
 // hurry asks for a call before the interval has passed. It has no effect while calls fail.
 func (k *keyLister) hurry() { proc.Signal(k.isWanted) }

@@ -48,7 +48,7 @@ func newSpreadLoop(call *spreadCall, keys func(context.Context) ([]string, error
 		keys:       newKeySet(call, lead),
 	}
 	l.watch = newSpreadWatch(call, l.membership)
-	l.reporter = &spreadReporter{spreadCall: call, membership: l.membership, keys: l.keys}
+	l.reporter = &spreadReporter{spreadCall: call, membership: l.membership, keys: l.keys, loads: newLoadReport(l.keys)}
 	if len(call.health) > 0 {
 		l.healthErr.Store(&ErrUnhealthy) // until the first check has passed
 	}
@@ -76,6 +76,7 @@ func (l *spreadLoop) run(ctx context.Context) error {
 		l.reporter.close()
 		l.membership.leave(ctx)
 	}()
+	defer door.Routes(l.node).AddSpread(l.prefix, l.lister.lookUp)()
 	defer context.AfterFunc(running, l.wake)()
 	defer context.AfterFunc(lifetimeOf(l.node), l.wake)()
 

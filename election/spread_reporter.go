@@ -19,6 +19,7 @@ type spreadReporter struct {
 	*spreadCall
 	membership *membership
 	keys       *keySet
+	loads      *loadReport
 
 	counted    quorumlock.SpreadStats // this member's part of the node's statistics
 	state      spread.State           // of the last report
@@ -31,8 +32,7 @@ type spreadReporter struct {
 	resumeRollout  func() // nil unless the member holds up a rolling update
 }
 
-// report updates the statistics, and publishes and logs what has changed. If it has put that off, it returns when to call
-// it again.
+// report updates the statistics, and publishes and logs what has changed. It returns when to call it again.
 func (r *spreadReporter) report(local spread.Local, plan *spread.Plan, now time.Time) (next time.Time) {
 	leading := r.keys.leading()
 	records, deadlyKey := r.keys.trials.summary()
@@ -44,6 +44,7 @@ func (r *spreadReporter) report(local spread.Local, plan *spread.Plan, now time.
 	}
 	r.warn(local.State, plan.HeldOutside)
 	failing := r.keys.failures.sample()
+	load, next := r.loads.update(local, now)
 	text := spread.Report{
 		State:          local.State,
 		Keys:           local.List.Len(),
@@ -55,9 +56,10 @@ func (r *spreadReporter) report(local spread.Local, plan *spread.Plan, now time.
 		IsInCrashLoop:  local.State == spread.Restarted && door.Core(r.node).CrashesInARow() > 1,
 		IsCrowded:      r.isCrowded(plan.Accepting),
 		Records:        records,
+		Load:           load,
 	}.Encode()
 	if text == r.text && leading == r.leading {
-		return time.Time{}
+		return next
 	}
 	if leading != r.leading {
 		r.log.Info("the keys of this process have changed", "running", leading, "listed", local.List.Len())
@@ -67,7 +69,7 @@ func (r *spreadReporter) report(local spread.Local, plan *spread.Plan, now time.
 	r.text = text
 	r.leading = leading
 	r.reportedAt = now
-	return time.Time{}
+	return next
 }
 
 // count puts this member's figures into the node's statistics. A node may have several members with one prefix.

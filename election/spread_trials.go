@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/routing"
 	"github.com/quorumlock/quorumlock/internal/spread"
 )
 
@@ -49,7 +50,7 @@ func (k *keyTrials) room() (hasRoom bool, outOfRoom <-chan struct{}) {
 
 // begin publishes the deaths of a key, and waits as long as they demand, or until the key's first term t has ended. The
 // trial then continues in the background. end must be called once ctx has ended.
-func (k *keyTrials) begin(ctx context.Context, claim spread.Claim, t *Term) (end func()) {
+func (k *keyTrials) begin(ctx context.Context, claim spread.Claim, t *Term, gate *routing.Gate) (end func()) {
 	wait := claim.Wait()
 	hasRoom, outOfRoom := k.room()
 	if wait > 0 {
@@ -69,7 +70,7 @@ func (k *keyTrials) begin(ctx context.Context, claim spread.Claim, t *Term) (end
 		}
 	}
 	remove := k.add(claim, hold != nil)
-	if wait > 0 && k.await(t, claim, wait) {
+	if wait > 0 && k.await(t, gate, claim, wait) {
 		publish(spread.Record{Deaths: claim.Deaths, IsRunning: true, IsStarting: true})
 	}
 	var trial sync.WaitGroup
@@ -94,12 +95,13 @@ func (k *keyTrials) begin(ctx context.Context, claim spread.Claim, t *Term) (end
 }
 
 // await shows a key as failing while it waits. It reports whether the term has lasted that long.
-func (k *keyTrials) await(t *Term, claim spread.Claim, wait time.Duration) bool {
+func (k *keyTrials) await(t *Term, gate *routing.Gate, claim spread.Claim, wait time.Duration) bool {
 	err := fmt.Errorf("%d processes have died soon after they started it, so it waits until %s. The log of a dead process may have the cause",
 		claim.Deaths, time.Now().Add(wait).UTC().Format("15:04:05 MST"))
 	k.log.Warn("a key may kill its process", "key", claim.Key, "err", err)
 	k.failures.set(claim.Key, keyMayKill, err, false /* blamesMember */)
 	defer k.failures.clear(claim.Key)
+	defer gate.BackOff(routing.Backoff{Until: time.Now().Add(wait), KeepsLock: true})()
 	return sleep(t.ctx, wait) == nil
 }
 

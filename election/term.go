@@ -26,6 +26,12 @@ type Term struct {
 	cancel       context.CancelCauseFunc // ends the term locally, without releasing the lock
 	managedByRun bool                    // Run releases the lock once the function passed to it has returned
 
+	// defaultValue is the value that the lock was requested with, or "" if the program has chosen one.
+	defaultValue string
+	// progress counts the units of Progress. The terms of a key share it, so this term began at progressBefore.
+	progress       *atomic.Uint64
+	progressBefore uint64
+
 	transferTarget atomic.Pointer[sessions.ID] // the candidate chosen by HandOver, or nil
 	childCancels   sync.Map                    // its keys are the *context.CancelCauseFunc of the contexts that Context returned
 }
@@ -34,7 +40,7 @@ type Term struct {
 func newTerm(node *quorumlock.Node, hold *quorumlock.Hold, campaignCtx context.Context, cancel context.CancelCauseFunc) *Term {
 	// The cancel function is not needed: the hold is always released eventually, which frees the context.
 	ctx, _ := hold.Context(campaignCtx)
-	return &Term{node: node, hold: hold, ctx: ctx, cancel: cancel}
+	return &Term{node: node, hold: hold, ctx: ctx, cancel: cancel, progress: new(atomic.Uint64)}
 }
 
 // Campaign waits in the queue for the leadership, and returns when this replica leads. The caller must eventually call
@@ -130,6 +136,20 @@ func (t *Term) endWithoutRelease(cause error) {
 		(*cancel.(*context.CancelCauseFunc))(context.Cause(t.ctx))
 	}
 }
+
+// Progress reports finished work, such as events that were delivered. It is safe for concurrent use, allocates nothing, and
+// does not wait for the cluster. A number below 1 is ignored.
+//
+// A [Spread] balances the processes by the units that their keys report in a given time. So choose a unit that reflects the
+// cost, and use it for all keys. If a function of [Run] or Spread fails after it has made progress, its backoff starts again
+// from the shortest delay.
+func (t *Term) Progress(units int) {
+	if units > 0 {
+		t.progress.Add(uint64(units))
+	}
+}
+
+func (t *Term) hasMadeProgress() bool { return t.progress.Load() != t.progressBefore }
 
 // YieldRequests returns a channel that delivers the requests to resign sent by Admin.RequestYield. With the Yield
 // option, Run receives from this channel.

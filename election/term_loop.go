@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
+	"github.com/quorumlock/quorumlock/internal/routing"
 )
 
 const (
@@ -55,6 +56,7 @@ type termLoop struct {
 	campaigner
 	config *config
 	log    *slog.Logger
+	gate   *routing.Gate
 	// isKey is set for a key of a Spread. A key keeps its lock during the backoff. It also logs less, because a process may
 	// have thousands.
 	isKey bool
@@ -128,7 +130,8 @@ func (l *termLoop) attempt(ctx context.Context) error {
 	return l.awaitNextAttempt(ctx, t, end, callStart)
 }
 
-// call calls the function, and then ends the term and closes returned. termErr is why the term had ended before that, or nil.
+// call calls the function, and then ends the term. It closes returned once the handlers of the term's requests have returned
+// too. termErr is why the term had ended before the function returned, or nil.
 func (l *termLoop) call(t *Term, returned chan<- struct{}) (termErr, err error) {
 	defer t.endWithoutRelease(ErrResigned)
 	defer close(returned)
@@ -137,6 +140,8 @@ func (l *termLoop) call(t *Term, returned chan<- struct{}) (termErr, err error) 
 	}
 	l.log.Log(t.ctx, l.routineLevel(), "term began", "token", t.Token())
 	defer door.Core(t.node).TrackFunction(t.hold, l.config.grace)()
+	l.gate.Open(t, t.defaultValue)
+	defer l.gate.Close(func() { t.endWithoutRelease(ErrResigned) })
 	if l.config.noRetry {
 		err = harmless(l.lead(t))
 	} else {
@@ -196,6 +201,9 @@ func (l *termLoop) reportFailure(err error) {
 
 // awaitNextAttempt backs off. It returns an error if ctx ends, or if a key loses its lock.
 func (l *termLoop) awaitNextAttempt(ctx context.Context, t *Term, end ending, callStart time.Time) error {
+	if t.hasMadeProgress() {
+		l.delays.Reset()
+	}
 	delay := nextDelay(&l.delays, end != endedCleanly, l.lastAttempt)
 	if end == endedByLoss {
 		delay = min(delay, defaultMaxBackoff)
@@ -205,6 +213,7 @@ func (l *termLoop) awaitNextAttempt(ctx context.Context, t *Term, end ending, ca
 		return l.backOff(ctx, t, delay, time.Time{})
 	}
 	l.lastFailures = [...]time.Duration{l.lastFailures[1], failureDuration(callStart)}
+	defer l.gate.BackOff(routing.Backoff{Until: time.Now().Add(delay), KeepsLock: l.isKey})()
 	return l.backOff(ctx, t, delay, callStart)
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/elections"
 	"github.com/quorumlock/quorumlock/internal/jobs"
 	"github.com/quorumlock/quorumlock/internal/node"
+	"github.com/quorumlock/quorumlock/internal/routing"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -15,6 +16,7 @@ type Node struct {
 	core      *node.Node
 	jobs      *jobs.Registry
 	elections *elections.Reports
+	routes    *routing.Table
 }
 
 // New completes the result of a function that opens a core.
@@ -22,7 +24,7 @@ func New(core *node.Node, err error) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Node{core: core, jobs: jobs.NewRegistry(core), elections: new(elections.Reports)}, nil
+	return &Node{core: core, jobs: jobs.NewRegistry(core), elections: new(elections.Reports), routes: new(routing.Table)}, nil
 }
 
 // Core returns the part that knows locks and the cluster.
@@ -33,6 +35,9 @@ func (n *Node) Jobs() *jobs.Registry { return n.jobs }
 
 // Elections returns the statistics and warnings of elections and spreads.
 func (n *Node) Elections() *elections.Reports { return n.elections }
+
+// Routes returns the table that connects the terms of this process with its routers.
+func (n *Node) Routes() *routing.Table { return n.routes }
 
 // Diagnose returns the status of all parts, and the cause of the health.
 func (n *Node) Diagnose() (locktype.Status, health.Report) {

@@ -19,6 +19,13 @@ func (in *Instance) listenAsConfigured() error {
 	return err
 }
 
+// Address returns the address of this instance, or "" until it has one.
+func (in *Instance) Address() string {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.state.Address()
+}
+
 // changeAddress carries out what an answer of Discover means for the address.
 func (in *Instance) changeAddress(change addressChange) {
 	in.mu.Lock()

@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/routing"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/session/quota"
 )
@@ -30,6 +31,9 @@ func Jobs(n *quorumlock.Node) *jobs.Registry { return whole(n).Jobs() }
 
 // Elections returns the statistics and warnings of a node's elections and spreads.
 func Elections(n *quorumlock.Node) *elections.Reports { return whole(n).Elections() }
+
+// Routes returns the table that connects a node's terms with its routers.
+func Routes(n *quorumlock.Node) *routing.Table { return whole(n).Routes() }
 
 // Diagnose is like the node's Status, and also returns the cause of the health.
 func Diagnose(n *quorumlock.Node) (quorumlock.Status, health.Report) { return whole(n).Diagnose() }

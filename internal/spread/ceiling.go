@@ -19,7 +19,7 @@ type ceiling struct {
 func (c *ceiling) find(r *round) (limit int, raisedAt time.Time) {
 	keys := r.allKeys()
 	processes := r.countProcesses()
-	present := slices.DeleteFunc(allReceivers(r.members), func(m *load) bool { return m.report.Keys*processes < keys })
+	present := slices.DeleteFunc(allReceivers(r.members), func(m *holding) bool { return m.report.Keys*processes < keys })
 	away := max(processes-len(present), 0)
 	c.awaySince = c.awaySince[:min(len(c.awaySince), away)]
 	for len(c.awaySince) < away {
@@ -44,7 +44,7 @@ func twiceAShare(keys, members int) int {
 func (r *round) allKeys() int {
 	keys := totalKeys(r.members) + len(r.view.freeSince)
 	for key := range r.local.Claims {
-		if _, isFree := r.view.freeSince[key]; isFree { // the load of this member has it too
+		if _, isFree := r.view.freeSince[key]; isFree { // the holding of this member has it too
 			keys--
 		}
 	}

@@ -44,7 +44,7 @@ func (r *round) placeFreeKeys(lastJoin time.Time, c *ceiling) {
 	r.claimWithinLimits(own, overdue, room)
 }
 
-// divideFreeKeys adds the free keys to the loads of their receivers. It returns the keys that this member should take by now:
+// divideFreeKeys adds the free keys to the holdings of their receivers. It returns the keys that this member should take by now:
 // its own share, and the overdue keys of the other shares.
 func (r *round) divideFreeKeys(lastJoin, raisedAt time.Time, ceiling int) (own, overdue []string) {
 	free := slices.DeleteFunc(slices.Collect(maps.Keys(r.view.freeSince)), r.isClaimed)
@@ -53,7 +53,13 @@ func (r *round) divideFreeKeys(lastJoin, raisedAt time.Time, ceiling int) (own, 
 	}
 	// The members that are the least likely to crash come first. One that has just died stays New until its session expires.
 	established := inState(r.members, Established)
-	shares := divide(len(free), ceiling, established, inState(r.members, New), lastResort(r.members))
+	// Each death changes the order. So it separates a key that kills its process from the keys that have moved with it.
+	var seed uint64
+	for _, m := range r.members {
+		seed += hashed(m.member.String()).hash
+	}
+	sortByHash(free, seed)
+	shares := r.assign(free, ceiling, established, inState(r.members, New), lastResort(r.members))
 	start := r.local.AcceptingSince
 	if isColdStart := len(established) == 0; isColdStart {
 		start = slices.MinFunc([]time.Time{lastJoin.Add(joinPatience), start.Add(maxJoinWait)}, time.Time.Compare)
@@ -62,23 +68,15 @@ func (r *round) divideFreeKeys(lastJoin, raisedAt time.Time, ceiling int) (own, 
 		return nil, nil
 	}
 	start = latest(start, raisedAt) // a member that the ceiling has held back is not late
-	receivers := make([]*load, len(shares))
+	receivers := make([]*holding, len(shares))
 	for i, s := range shares {
-		receivers[i] = s.load
+		receivers[i] = s.to
 	}
-	// Each death changes the order. So it separates a key that kills its process from the keys that have moved with it.
-	var seed uint64
-	for _, m := range r.members {
-		seed += hashed(m.member.String()).hash
-	}
-	sortByHash(free, seed)
 	for _, s := range shares {
-		keys := free[:s.count]
-		free = free[s.count:]
-		if s.member == r.local.Session {
-			own = keys
+		if s.to.member == r.local.Session {
+			own = s.keys
 		} else {
-			overdue = append(overdue, r.overdue(keys, start, newStepInOrder(r, receivers, s.load))...)
+			overdue = append(overdue, r.overdue(s.keys, start, newStepInOrder(r, receivers, s.to))...)
 		}
 	}
 	return own, overdue
@@ -127,13 +125,13 @@ type stepInOrder struct {
 	index, size int // of this member's group
 }
 
-func newStepInOrder(r *round, receivers []*load, late *load) stepInOrder {
+func newStepInOrder(r *round, receivers []*holding, late *holding) stepInOrder {
 	self := r.byID[r.local.Session]
-	others := slices.DeleteFunc(slices.Clone(receivers), func(m *load) bool { return m == late })
+	others := slices.DeleteFunc(slices.Clone(receivers), func(m *holding) bool { return m == late })
 	if index := slices.Index(others, self); index >= 0 {
 		return stepInOrder{index: index, size: len(others)}
 	}
-	rest := slices.DeleteFunc(accepting(r.members), func(m *load) bool { return slices.Contains(receivers, m) })
+	rest := slices.DeleteFunc(accepting(r.members), func(m *holding) bool { return slices.Contains(receivers, m) })
 	return stepInOrder{ahead: len(others), index: slices.Index(rest, self), size: len(rest)}
 }
 

@@ -36,6 +36,8 @@ type Claim struct {
 	Key string
 	// From is the holder that the member should queue behind. It is the zero ID for a free key.
 	From sessions.ID
+	// Load is the last known load of the key, or 0.
+	Load float64
 	History
 }
 
@@ -67,8 +69,10 @@ type Planner struct {
 	lastJoin       time.Time
 	lastDeparture  time.Time // of a member that has had keys
 	imbalanceSince time.Time // zero while there is no imbalance
-	ceiling        ceiling
-	probation      probation
+	// outlierSince has the members whose load or number of keys is out of bounds, while the keys have loads.
+	outlierSince map[sessions.ID]time.Time
+	ceiling      ceiling
+	probation    probation
 }
 
 // Plan returns the member's next steps. The view must be synced, and must serve only this member.
@@ -86,7 +90,7 @@ func (p *Planner) Plan(view *View, local Local, now time.Time) Plan {
 	r.checkLists()
 	r.giveUpKeys()
 	p.probation.plan(r)
-	p.rebalance(r) // before the loads include keys that nobody has requested yet, since those depend on the list
+	p.rebalance(r) // before the holdings include keys that nobody has requested yet, since those depend on the list
 	r.findLeaderlessKeys()
 	r.placeFreeKeys(p.lastJoin, &p.ceiling)
 	r.placeAbandonedKeys()
@@ -135,19 +139,68 @@ func (p *Planner) noteMembers(r *round) {
 	p.hasHadKeys = current
 }
 
-// rebalance takes running keys from the members that have too many.
+// rebalance takes running keys from the members that have too much.
 func (p *Planner) rebalance(r *round) {
-	moves := transfers(withRoomForAShare(inState(r.members, Established)))
-	if len(moves) == 0 || r.local.State != Established {
+	members := withRoomForAShare(inState(r.members, Established))
+	switch {
+	case r.local.State != Established || r.byID[r.local.Session] == nil:
+		p.imbalanceSince, p.outlierSince = time.Time{}, nil
+	case r.hasLoads:
+		p.imbalanceSince = time.Time{}
+		p.balanceLoads(r, members)
+	default:
+		p.outlierSince = nil
+		p.balanceKeys(r, members)
+	}
+}
+
+// mayMoveKeys reports whether an imbalance has lasted long enough to interrupt running keys.
+func (p *Planner) mayMoveKeys(r *round, since time.Time, patience time.Duration) bool {
+	// A member with an old list might queue for a key that the holder is about to remove.
+	if !r.isDueElseReplan(since.Add(patience)) || r.local.ListFailing {
+		return false
+	}
+	return r.isDueElseReplan(p.lastDeparture.Add(departurePatience)) || r.isDueElseReplan(since.Add(maxImbalance))
+}
+
+// balanceLoads takes this member's part of the moves that even out the loads.
+func (p *Planner) balanceLoads(r *round, members []*holding) {
+	balance := newLoadBalance(members)
+	outlierSince := make(map[sessions.ID]time.Time)
+	var due []*draft
+	for _, m := range balance.outliers() {
+		outlierSince[m.member] = cmp.Or(p.outlierSince[m.member], r.now)
+		if p.mayMoveKeys(r, outlierSince[m.member], loadPatience) {
+			due = append(due, m)
+		}
+	}
+	p.outlierSince = outlierSince
+	// These moves depend on each other. So a member that sees a part of them waits for the result, and then plans anew.
+	if len(due) == 0 || !r.isDueElseReplan(r.view.lastRequest.Add(moveInterval)) {
+		return
+	}
+	room := balance.ceiling - r.byID[r.local.Session].keys // the keys that this member gives away may stay after all
+	for _, m := range balance.findMoves(r, due) {
+		if m.to.member == r.local.Session && room > 0 && r.local.List.Has(m.key) {
+			r.claim(m.key, m.from.member)
+			room--
+		}
+	}
+	for _, m := range due { // some outliers cannot be helped, and the search is costly
+		p.outlierSince[m.member] = r.now
+	}
+	r.planAgainAt(r.now.Add(loadPatience))
+}
+
+// balanceKeys takes this member's part of the moves that even out the numbers of keys.
+func (p *Planner) balanceKeys(r *round, members []*holding) {
+	moves := transfers(members)
+	if len(moves) == 0 {
 		p.imbalanceSince = time.Time{}
 		return
 	}
 	p.imbalanceSince = cmp.Or(p.imbalanceSince, r.now)
-	// A member with an old list might queue for a key that the holder is about to remove.
-	if !r.isDueElseReplan(p.imbalanceSince.Add(imbalancePatience)) || r.local.ListFailing {
-		return
-	}
-	if !r.isDueElseReplan(p.lastDeparture.Add(departurePatience)) && !r.isDueElseReplan(p.imbalanceSince.Add(maxImbalance)) {
+	if !p.mayMoveKeys(r, p.imbalanceSince, imbalancePatience) {
 		return
 	}
 	moves = slices.DeleteFunc(moves, func(t transfer) bool { return t.to != r.local.Session })

@@ -76,11 +76,11 @@ func (p *probation) putOffProbe(r *round) {
 
 // startProbe asks the busiest member for its oldest key, which is the most likely to work.
 func (p *probation) startProbe(r *round) {
-	donors := slices.DeleteFunc(accepting(r.members), func(m *load) bool { return m.keys <= m.report.Failing })
+	donors := slices.DeleteFunc(accepting(r.members), func(m *holding) bool { return m.keys <= m.report.Failing })
 	if !r.isDueElseReplan(p.probeAt) || len(donors) == 0 || r.stateOf(r.local.Session) != Failing {
 		return
 	}
-	donor := slices.MaxFunc(donors, func(a, b *load) int { return a.keys - b.keys })
+	donor := slices.MaxFunc(donors, func(a, b *holding) int { return a.keys - b.keys })
 	keys := r.oldestKeys(donor.member)
 	if donor.keys < 2 || len(keys) == 0 {
 		p.end(r.now) // the balance would give this member no key, so no key needs to be interrupted
@@ -114,14 +114,14 @@ func (p *probation) end(now time.Time) { *p = probation{pauses: p.pauses, endedA
 
 // keysWorkElsewhere reports whether most keys work on some other member.
 func (r *round) keysWorkElsewhere() bool {
-	return slices.ContainsFunc(accepting(r.members), func(m *load) bool {
+	return slices.ContainsFunc(accepting(r.members), func(m *holding) bool {
 		return m.member != r.local.Session && m.keys > 2*m.report.Failing && m.keys < 2*r.countProvenKeys(m)
 	})
 }
 
 // countProvenKeys counts the keys that have lasted longer on a member than they need to fail here. The others may only
 // not have failed yet.
-func (r *round) countProvenKeys(m *load) (count int) {
+func (r *round) countProvenKeys(m *holding) (count int) {
 	for _, l := range r.view.heldBy[m.member] {
 		since := l.grantedAt
 		if m.report.Failing == 0 { // so a short term is that of a function that returns nil

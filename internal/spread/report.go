@@ -55,6 +55,8 @@ type Report struct {
 	IsCrowded bool `json:"crowded,omitempty"`
 	// Records counts the locks that the member's session holds for a [Record], and so not for a key.
 	Records int `json:"records,omitempty"`
+	// Load is nil only in the report of a release that knows no loads.
+	Load *Load `json:"load,omitempty"`
 }
 
 // MaxNamedKeys is the most keys that a Report names in each of its lists.

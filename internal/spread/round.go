@@ -10,25 +10,27 @@ import (
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// A round holds the inputs of one plan, the loads that follow from them, and the plan so far.
+// A round holds the inputs of one plan, the holdings that follow from them, and the plan so far.
 type round struct {
 	view  *View
 	local Local
 	now   time.Time
 
 	// members is ordered by a hash of the prefix and the process. So each spread gives its ties to other processes.
-	members     []*load
-	newestFirst []*load
-	byID        map[sessions.ID]*load
-	plan        Plan
+	members     []*holding
+	newestFirst []*holding
+	byID        map[sessions.ID]*holding
+	// hasLoads says that the members balance their loads, and not their numbers of keys.
+	hasLoads bool
+	plan     Plan
 }
 
 func newRound(view *View, local Local, now time.Time) *round {
-	r := &round{view: view, local: local, now: now, byID: make(map[sessions.ID]*load, len(view.members))}
+	r := &round{view: view, local: local, now: now, byID: make(map[sessions.ID]*holding, len(view.members))}
 	for i := range slices.Backward(view.members) {
 		m := &view.members[i]
-		// The keys that this member does not list count too. So all members see the same loads, and the keys come to rest.
-		l := &load{member: m.session, report: &m.report, keys: len(view.heldBy[m.session])}
+		// The keys that this member does not list count too. So all members see the same holdings, and the keys come to rest.
+		l := &holding{member: m.session, report: &m.report, replacement: m.replacement, keys: len(view.heldBy[m.session])}
 		r.newestFirst = append(r.newestFirst, l)
 		r.byID[m.session] = l
 		if m.session != local.Session && m.report.State.Accepts() {
@@ -37,7 +39,7 @@ func newRound(view *View, local Local, now time.Time) *round {
 	}
 	r.members = slices.Clone(r.newestFirst)
 	prefixHash := hashed(view.prefix).hash
-	slices.SortStableFunc(r.members, func(a, b *load) int { return cmp.Compare(rank(prefixHash, a.member), rank(prefixHash, b.member)) })
+	slices.SortStableFunc(r.members, func(a, b *holding) int { return cmp.Compare(rank(prefixHash, a.member), rank(prefixHash, b.member)) })
 	for _, release := range view.released {
 		if now.Sub(release.at) < releasePatience { // the key is probably between two terms
 			r.countAsMoved(sessions.ID{}, release.by)
@@ -49,7 +51,29 @@ func newRound(view *View, local Local, now time.Time) *round {
 	for key := range local.Claims {
 		r.countAsMoved(r.nextOwner(view.locks[key]), local.Session)
 	}
+	r.addLoads()
 	return r
+}
+
+// addLoads adds the loads of the keys to the holdings. A member of a release that knows no loads would undo each move for
+// them, and would divide keys in another way. So beside such a member, all members count keys.
+func (r *round) addLoads() {
+	if len(r.view.loads) == 0 || slices.ContainsFunc(r.members, func(m *holding) bool { return m.report.Load == nil }) {
+		return
+	}
+	r.hasLoads = true
+	for key, load := range r.view.loads {
+		owner := r.nextOwner(r.view.locks[key])
+		if release, ok := r.view.released[key]; ok && r.now.Sub(release.at) < releasePatience {
+			owner = release.by
+		}
+		if r.isClaimed(key) {
+			owner = r.local.Session
+		}
+		if m := r.byID[owner]; m != nil {
+			m.addLoad(load)
+		}
+	}
 }
 
 // rank returns a number that depends only on the seed and the member's process, and that seems random.
@@ -57,7 +81,7 @@ func rank(seed uint64, member sessions.ID) uint64 {
 	return rand.NewPCG(seed, member.Replica).Uint64()
 }
 
-// countAsMoved moves one key between the loads of two sessions, which need not be members.
+// countAsMoved moves one key between the holdings of two sessions, which need not be members.
 func (r *round) countAsMoved(from, to sessions.ID) {
 	if m := r.byID[from]; m != nil {
 		m.keys--
@@ -113,7 +137,7 @@ func (r *round) planAgainAt(t time.Time) {
 
 // claim requests a key. from is its holder, or the zero ID.
 func (r *round) claim(key string, from sessions.ID) {
-	r.plan.Take = append(r.plan.Take, Claim{Key: key, From: from, History: r.historyOf(key)})
+	r.plan.Take = append(r.plan.Take, Claim{Key: key, From: from, Load: r.view.loads[key], History: r.historyOf(key)})
 }
 
 func (r *round) historyOf(key string) History {
@@ -128,31 +152,6 @@ func (r *round) movableKeys(holder sessions.ID) (keys []string) {
 		}
 	}
 	return keys
-}
-
-// placeAbandonedKeys divides the keys of the members that leave. New members get their part, and win the ties. So in a
-// rolling update the keys go straight to the pods that stay.
-func (r *round) placeAbandonedKeys() {
-	if !r.accepts() {
-		return
-	}
-	var keys []string
-	for _, m := range inState(r.members, Stopping) {
-		keys = append(keys, r.movableKeys(m.member)...)
-	}
-	if len(keys) == 0 {
-		return
-	}
-	sortByHash(keys, 0 /* seed */)
-	ceiling := twiceAShare(r.allKeys(), len(allReceivers(r.members))) // a running key does not wait for processes that are away
-	for _, s := range divide(len(keys), ceiling, inState(r.newestFirst, Established, New), lastResort(r.newestFirst)) {
-		if s.member == r.local.Session {
-			for _, key := range keys[:s.count] {
-				r.claim(key, r.view.locks[key].holder())
-			}
-		}
-		keys = keys[s.count:]
-	}
 }
 
 // oldestKeys returns the movable keys of a holder. The keys that have run longest come first, so that no key moves much

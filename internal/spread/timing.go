@@ -25,6 +25,21 @@ const (
 	ReceiverPatience = time.Second
 )
 
+// Loads.
+const (
+	// SampleInterval is how often a member reads the progress of its keys. It does so at multiples of the interval on the wall
+	// clock, so that a change which affects all keys appears on all members at once.
+	SampleInterval = 10 * time.Second
+	// maxMeterInterval bounds an interval of a Meter, so that it forgets a load in the end.
+	maxMeterInterval = 10 * time.Minute
+	// loadPatience is imbalancePatience for loads. It ends between two samples, when all members have the same reports.
+	loadPatience = 25 * time.Second
+	// moveInterval is how long after a request for a running key no further key moves for its load.
+	moveInterval = 2 * time.Second
+	// For restAfterMove, a key that has moved for balance moves again only if no other key will do.
+	restAfterMove = 10 * time.Minute
+)
+
 // Free keys.
 const (
 	// Members that start together should share the keys at once. So while no member is established, free keys wait until no

@@ -27,6 +27,11 @@ type View struct {
 	awaited KeyMap[*lock] // the locks that have waiters
 	vacancies
 
+	// loads has the last known load of each key that has any. A key keeps it while it moves, or is free.
+	loads KeyMap[float64]
+	// lastRequest is the latest requestedAt of all locks.
+	lastRequest time.Time
+
 	histories histories
 	// Until outageUntil, a lost lock is no sign of a death.
 	outageUntil time.Time
@@ -46,6 +51,8 @@ type request struct {
 type member struct {
 	request
 	report Report
+	// replacement is the member that had no keys when this one began to stop, if there was any.
+	replacement sessions.ID
 }
 
 type lock struct {
@@ -55,6 +62,8 @@ type lock struct {
 	token     fencing.Token
 	grantedAt time.Time // when the view learned of the grant; for a snapshot, by the clock of another process
 	heldSince time.Time // like grantedAt, but for the first of the holder's consecutive terms
+	// requestedAt is when a member last queued for the key although its holder stays.
+	requestedAt time.Time
 }
 
 // holder returns the session that holds the lock, or the zero ID.
@@ -122,6 +131,7 @@ func (v *View) setList(list *List, now time.Time) {
 	}
 	if list != nil {
 		maps.DeleteFunc(v.histories.pasts, func(key string, _ keyPast) bool { return !list.Has(key) })
+		maps.DeleteFunc(v.loads, func(key string, _ float64) bool { return !list.Has(key) && v.locks[key] == nil })
 	}
 }
 
@@ -155,7 +165,7 @@ type Urgency int
 // The urgencies of an event.
 const (
 	Irrelevant Urgency = iota // another program uses a lock under the same prefix
-	Eventual                  // a load has changed
+	Eventual                  // a member has gained or lost a key
 	Urgent                    // a key may be waiting for this member
 )
 
@@ -186,6 +196,9 @@ func (v *View) Apply(e *locktype.Event, now time.Time) {
 	case locktype.EventSynced:
 		v.synced = true
 		v.closeGap(now)
+		for _, m := range v.members { // the snapshot may have shown the members before their keys
+			v.applyLoad(m.session, m.report.Load)
+		}
 		v.setList(v.list, now)
 	case locktype.EventSnapshot:
 		for i := range e.Locks {
@@ -238,13 +251,49 @@ func (v *View) applyToMembers(e *locktype.Event, now time.Time) {
 	case index < 0:
 		return
 	case e.Kind == locktype.EventValue:
-		v.members[index].report = report
+		v.applyReport(&v.members[index], report)
 	case e.Kind == locktype.EventReleased, e.Kind == locktype.EventLost:
 		v.members = slices.Delete(v.members, index, index+1)
 	}
 	if !v.stateOf(e.Session).Accepts() {
 		v.freeLastReleases(e.Session, now)
 	}
+}
+
+func (v *View) applyReport(m *member, report Report) {
+	if !report.Load.equal(m.report.Load) {
+		v.applyLoad(m.session, report.Load)
+	}
+	if report.State == Stopping && m.report.State != Stopping {
+		m.replacement = v.findReplacement(m)
+	}
+	m.report = report
+}
+
+func (v *View) applyLoad(holder sessions.ID, report *Load) {
+	if report == nil {
+		return
+	}
+	for key := range v.heldBy[holder] {
+		if load := report.of(key); load > 0 {
+			v.loads.Set(key, load)
+		} else {
+			v.loads.Delete(key)
+		}
+	}
+}
+
+// findReplacement returns the newest member that has no keys, and that replaces no other. A plan could not find it, since
+// the member soon has some of the keys.
+func (v *View) findReplacement(stopping *member) sessions.ID {
+	for _, m := range slices.Backward(v.members) {
+		isTaken := slices.ContainsFunc(v.members, func(other member) bool { return other.replacement == m.session })
+		isFit := m.report.State == New || m.report.State == Established
+		if isFit && !isTaken && m.session != stopping.session && len(v.heldBy[m.session]) == 0 {
+			return m.session
+		}
+	}
+	return sessions.ID{}
 }
 
 func (v *View) applyToKey(key string, e *locktype.Event, now time.Time) {
@@ -266,6 +315,9 @@ func (v *View) applyToKey(key string, e *locktype.Event, now time.Time) {
 		}
 	case locktype.EventQueued:
 		l.waiters = append(l.waiters, r)
+		if v.synced && v.stateOf(e.Session) != "" && v.stateOf(l.holder()).Accepts() {
+			l.requestedAt, v.lastRequest = now, now
+		}
 	case locktype.EventLeft, locktype.EventReleased, locktype.EventLost:
 		if len(l.holders) > 0 && l.holders[0] == r {
 			v.endHold(l, errors.Is(e.Cause, errs.ErrSessionExpired), now)
@@ -299,6 +351,9 @@ func (v *View) endHold(l *lock, hasExpired bool, now time.Time) {
 
 // vacate records that nobody holds or wants a key any more.
 func (v *View) vacate(l *lock, last sessions.ID, isLost bool, now time.Time) {
+	if !v.list.Has(l.key) {
+		v.loads.Delete(l.key)
+	}
 	if !isLost && last != v.self && v.stateOf(last).Accepts() {
 		v.release(l.key, release{by: last, at: now, heldSince: l.heldSince})
 	} else {

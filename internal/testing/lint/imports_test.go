@@ -83,13 +83,14 @@ var mayImport = map[string][]string{
 	"internal/elections": {"locktype", "internal/pkg/check", "internal/pkg/namedstats"},
 
 	// The whole node.
-	"internal/assembly": {"internal/elections", "internal/jobs", "locktype", "internal/cluster/health", "internal/node"},
+	"internal/assembly": {"internal/elections", "internal/routing", "internal/jobs", "locktype", "internal/cluster/health", "internal/node"},
 	".":                 role("internal/jobs", "internal/jobs/cron", "internal/assembly", "internal/node", "internal/cluster/backup", "internal/cluster/health", "internal/cluster/members", "internal/holdctx", "internal/session", "internal/session/quota", "internal/protocol", "internal/engine/...", "internal/boottime", "internal/link"),
-	"internal/door":     {"internal/elections", "internal/jobs", ".", "internal/assembly", "internal/cluster/health", "internal/link", "internal/node", "internal/pkg/check", "internal/session", "internal/session/quota"},
+	"internal/door":     {"internal/elections", "internal/routing", "internal/jobs", ".", "internal/assembly", "internal/cluster/health", "internal/link", "internal/node", "internal/pkg/check", "internal/session", "internal/session/quota"},
 
 	// Packages built on the public API.
 	"app":                    {"internal/door", ".", "fencing", "internal/engine/datadir", "internal/origin", "internal/pkg/hostport", "internal/pkg/logqueue", "internal/pkg/secrets", "internal/typed", "internal/engine/datadir"},
-	"election":               {"internal/state/cronmark", "internal/elections", "internal/jobs", "internal/door", "internal/pkg/backoff", "internal/pkg/check", "internal/jobs/cron", "internal/spread", "internal/pkg/proc", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
+	"election":               {"internal/state/cronmark", "internal/elections", "internal/routing", "internal/jobs", "internal/door", "internal/pkg/backoff", "internal/pkg/check", "internal/jobs/cron", "internal/spread", "internal/pkg/proc", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
+	"election/router":        {".", "election", "fencing", "fencing/httpfence", "sessions", "internal/door", "internal/routing", "internal/spread", "internal/pkg/backoff", "internal/pkg/check"},
 	"dashboard":              {"internal/door", ".", "dashboard/api", "queue", "sessions", "fencing", "internal/typed", "internal/node", "internal/origin", "internal/protocol", "internal/engine/raft", "internal/cluster/health", "internal/jobs/cron", "internal/spread"},
 	"dashboard/...":          {}, // programs that read the JSON link no Raft
 	"cmd/...":                {"internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed", "internal/cluster/health", "internal/cluster/backup", "internal/engine/datadir", "locktype"},
@@ -103,8 +104,8 @@ var mayImport = map[string][]string{
 	"remote/...":             {"remote/..."},
 	"remote/regions":         {".", "remote", "fencing"},
 	"locktest":               {"internal/door", ".", "sessions", "fencing", "internal/link", "internal/testing/lab", "internal/testing/probe", "internal/testing/simnet"},
-	"examples/...":           {".", "app", "metrics", "election", "locktest", "dashboard", "remote", "sessions", "fencing", "fencing/...", "internal/testing/crew", "internal/testing/ports"},
-	"bench":                  {".", "app", "election", "remote", "fencing", "internal/discovery/dir", "internal/pkg/shard", "internal/testing/lab", "internal/testing/probe", "internal/testing/ports", "internal/testing/subprocess"},
+	"examples/...":           {".", "app", "metrics", "election", "election/router", "locktest", "dashboard", "remote", "sessions", "fencing", "fencing/...", "internal/testing/crew", "internal/testing/ports"},
+	"bench":                  {".", "app", "election", "election/router", "remote", "fencing", "internal/discovery/dir", "internal/pkg/shard", "internal/testing/lab", "internal/testing/probe", "internal/testing/ports", "internal/testing/subprocess"},
 
 	// Test support. A package that is not named has only tests, or imports nothing of this module.
 	"internal/testing/...":         {},

@@ -70,6 +70,7 @@ var impureTime = []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep"
 var maySleep = map[string]string{
 	"election/spread_faults_test.go":              "it runs in bubbles of testing/synctest",
 	"election/spread_lists_test.go":               "it runs in bubbles of testing/synctest",
+	"election/spread_load_test.go":                "it runs in bubbles of testing/synctest",
 	"election/spread_placement_test.go":           "it runs in bubbles of testing/synctest",
 	"election/spread_pods_test.go":                "it runs in bubbles of testing/synctest",
 	"internal/testing/simlog/trouble.go":          "it runs in bubbles of testing/synctest",

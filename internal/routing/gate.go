@@ -1,0 +1,169 @@
+package routing
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+const (
+	// DrainTimeout is how long a term that is about to end waits for its requests. It leaves two of the 10 s that app.Serve
+	// gives its jobs: one to find a receiver, and one for the handlers to return.
+	DrainTimeout = 8 * time.Second
+	// publishRetryDelay is the wait after the cluster has not taken a term's address.
+	publishRetryDelay = time.Second
+)
+
+// A Term is an *election.Term, which this package cannot import.
+type Term interface {
+	Done() <-chan struct{}
+	Err() error
+	SetValue(ctx context.Context, value string) error
+}
+
+// A Gate admits the requests for one election in this process, and only during a term. It lasts for a call of election.Run,
+// or for as long as a member of a spread wants the key.
+type Gate struct {
+	table *Table
+	name  string
+
+	mu   sync.Mutex
+	term Term // nil between two terms
+	// published is the value of the term's lock. It is "" if the program has chosen the value, which then stays.
+	published string
+	backoff   Backoff
+
+	handlers          sync.WaitGroup // of all admitted requests
+	requests, streams int            // these requests, by kind
+	isDraining        bool
+	onDrained         func() // set while a drain waits for requests
+}
+
+// A Backoff is the pause of an election whose function has failed. The zero value means that there is none.
+type Backoff struct {
+	Until time.Time
+	// KeepsLock says that no other process can lead meanwhile.
+	KeepsLock bool
+}
+
+// NewGate adds a closed gate to the table, until its Remove is called.
+func (t *Table) NewGate(name string) *Gate {
+	g := &Gate{table: t, name: name}
+	t.setGate(g, false /* mayReplace */)
+	return g
+}
+
+// Remove removes a closed gate from its table.
+func (g *Gate) Remove() { g.table.removeGate(g) }
+
+// Open admits requests for a term. published is the value of the term's lock, or "" if the gate must not change it.
+func (g *Gate) Open(term Term, published string) {
+	g.mu.Lock()
+	g.term = term
+	g.published = published
+	g.mu.Unlock()
+	g.table.setGate(g, true /* mayReplace */)
+	g.publishAddress()
+}
+
+// publishAddress is for a term whose lock was requested before the route or its address was known.
+func (g *Gate) publishAddress() {
+	address, _ := g.table.AddressOf(g.name)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if address == "" || g.term == nil || g.published == "" || g.published == address {
+		return
+	}
+	g.published = address
+	term := g.term
+	go func() {
+		for term.SetValue(context.Background(), address) != nil {
+			select {
+			case <-term.Done():
+				return
+			case <-time.After(publishRetryDelay):
+			}
+		}
+	}()
+}
+
+// Close admits no further request for the term. If handlers are still running, it calls endTerm and waits for them.
+func (g *Gate) Close(endTerm func()) {
+	g.mu.Lock()
+	g.term = nil
+	isInUse := g.requests+g.streams > 0
+	g.mu.Unlock()
+	if isInUse {
+		endTerm()
+	}
+	g.handlers.Wait()
+}
+
+// Enter admits a request, and returns the term in which it may be handled. The caller must then call Leave. Enter returns nil
+// if there is no such term.
+func (g *Gate) Enter(isStream bool) Term {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.term == nil || g.isDraining || g.term.Err() != nil {
+		return nil
+	}
+	g.handlers.Add(1)
+	*g.counterOf(isStream)++
+	return g.term
+}
+
+// Leave says that the handler of a request has returned.
+func (g *Gate) Leave(isStream bool) {
+	defer g.handlers.Done()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	*g.counterOf(isStream)--
+	if g.requests == 0 && g.onDrained != nil {
+		g.onDrained()
+		g.onDrained = nil
+	}
+}
+
+func (g *Gate) counterOf(isStream bool) *int {
+	if isStream {
+		return &g.streams
+	}
+	return &g.requests
+}
+
+// Drain admits no request ever again. It calls end once the admitted requests have finished, or after DrainTimeout. It does
+// not wait for streams, which would never finish. end must not block, and may be called more than once.
+func (g *Gate) Drain(end func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.isDraining = true
+	switch {
+	case g.requests == 0:
+		end()
+	case g.onDrained == nil:
+		timeout := time.AfterFunc(DrainTimeout, end)
+		g.onDrained = func() {
+			timeout.Stop()
+			end()
+		}
+	}
+}
+
+// BackOff shows a backoff until clear is called.
+func (g *Gate) BackOff(b Backoff) (clear func()) {
+	g.setBackoff(b)
+	return func() { g.setBackoff(Backoff{}) }
+}
+
+func (g *Gate) setBackoff(b Backoff) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.backoff = b
+}
+
+// Backoff returns the current backoff.
+func (g *Gate) Backoff() Backoff {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.backoff
+}
