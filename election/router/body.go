@@ -1,0 +1,151 @@
+package router
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"net/http"
+	"sync"
+	"sync/atomic"
+)
+
+// maxCopy is the size of the largest body that can be sent a second time. That is needed if middleware reads the body in
+// front of a receiver that then has no term, as middleware does that checks a webhook's signature.
+const maxCopy = 1 << 20
+
+// A requestBody is the body of a request that may need several attempts. The transport reads it in another goroutine.
+type requestBody struct {
+	source io.ReadCloser
+	length int64 // -1 if it is unknown
+
+	mu         sync.Mutex
+	isTouched  bool
+	isComplete bool
+	count      int64
+	copied     []byte // has all bytes so far, unless they exceed maxCopy
+}
+
+func newRequestBody(r *http.Request) *requestBody {
+	b := &requestBody{source: r.Body, length: r.ContentLength}
+	if b.source == nil || b.source == http.NoBody {
+		b.source, b.isComplete = http.NoBody, true
+	}
+	return b
+}
+
+func (b *requestBody) Read(p []byte) (int, error) {
+	b.mu.Lock()
+	isComplete := b.isComplete
+	b.isTouched = true
+	b.mu.Unlock()
+	if isComplete {
+		return 0, io.EOF
+	}
+	n, err := b.source.Read(p)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.count += int64(n)
+	b.isComplete = err == io.EOF || b.length > 0 && b.count == b.length
+	if max(b.count, b.length) <= maxCopy {
+		b.copied = append(b.copied, p[:n]...)
+	} else {
+		b.copied = nil
+	}
+	return n, err
+}
+
+// reader returns the whole body. It must be called only while canSendAgain.
+func (b *requestBody) reader() (r io.Reader, isCopy bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.isTouched {
+		return bytes.NewReader(b.copied), true
+	}
+	return b, false
+}
+
+// restore returns r with its whole body. It must be called only while canSendAgain.
+func (b *requestBody) restore(r *http.Request) *http.Request {
+	if body, isCopy := b.reader(); isCopy {
+		r = new(*r)
+		r.Body = io.NopCloser(body)
+	}
+	return r
+}
+
+func (b *requestBody) canSendAgain() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return !b.isTouched || b.isComplete && b.count <= maxCopy
+}
+
+func (b *requestBody) isPartlyRead() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.isTouched && !b.isComplete
+}
+
+// close keeps the transport from reading after the handler has returned, which net/http forbids.
+func (b *requestBody) close() {
+	if b.isPartlyRead() {
+		_ = b.source.Close()
+	}
+}
+
+// A heldBody is the body of one attempt. It yields nothing, not even its end, until the receiver has asked for it.
+type heldBody struct {
+	reader io.Reader
+	state  atomic.Int32
+}
+
+// The states of a heldBody.
+const (
+	held = iota
+	allowed
+	sent // the transport has begun to read it
+	withdrawn
+)
+
+var errWithheld = errors.New("the process has not asked for the body")
+
+func (b *requestBody) hold() *heldBody {
+	reader, _ := b.reader()
+	return &heldBody{reader: reader}
+}
+
+func (b *heldBody) allow() { b.state.CompareAndSwap(held, allowed) }
+
+func (b *heldBody) Read(p []byte) (int, error) {
+	if b.state.CompareAndSwap(allowed, sent); b.state.Load() != sent {
+		return 0, errWithheld
+	}
+	return b.reader.Read(p)
+}
+
+// Close leaves the source open for the next attempt.
+func (b *heldBody) Close() error { return nil }
+
+// withdraw makes sure that the body is not sent from now on, unless that has begun. It reports whether it has not.
+func (b *heldBody) withdraw() (isUnsent bool) {
+	b.state.CompareAndSwap(held, withdrawn)
+	b.state.CompareAndSwap(allowed, withdrawn)
+	return b.state.Load() == withdrawn
+}
+
+// awaitBody waits until the first byte or the end of the body has arrived. The sender then no longer repeats the request.
+func awaitBody(r *http.Request) error {
+	first := make([]byte, 1)
+	switch _, err := io.ReadFull(r.Body, first); err {
+	case nil:
+		r.Body = struct {
+			io.Reader
+			io.Closer
+		}{io.MultiReader(bytes.NewReader(first), r.Body), r.Body}
+		return nil
+	case io.EOF:
+		r.Body, r.ContentLength, r.TransferEncoding = http.NoBody, 0, nil
+		return nil
+	default:
+		return err
+	}
+}
