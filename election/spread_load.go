@@ -50,7 +50,7 @@ func (s *keySet) loads(mustSample bool, now time.Time) (all []spread.KeyLoad) {
 			if mustSample {
 				r.meter.Sample(r.progress.Load(), failing[key], now)
 			}
-			isLoaded = isLoaded || r.meter.Load() > 0
+			isLoaded = isLoaded || r.meter.Load > 0
 		}
 	}
 	if !isLoaded {
@@ -58,7 +58,7 @@ func (s *keySet) loads(mustSample bool, now time.Time) (all []spread.KeyLoad) {
 	}
 	for key, r := range s.runners {
 		if r.meter != nil {
-			all = append(all, spread.KeyLoad{Key: key, Load: r.meter.Load()})
+			all = append(all, spread.KeyLoad{Key: key, Load: r.meter.Load, Noise: r.meter.Noise})
 		}
 	}
 	return all

@@ -25,12 +25,14 @@ type Load struct {
 	Heaviest map[uint32]float64 `json:"heaviest,omitempty"`
 	// Other is the average load of the remaining keys.
 	Other float64 `json:"other,omitempty"`
+	// Noise is the standard error of the sum of all loads.
+	Noise float64 `json:"noise,omitempty"`
 }
 
-// A KeyLoad is the load of one key.
+// A KeyLoad is the load of one key. Only the key's holder knows its Noise.
 type KeyLoad struct {
-	Key  string
-	Load float64
+	Key         string
+	Load, Noise float64
 }
 
 func heaviestFirst(a, b KeyLoad) int { return cmp.Compare(b.Load, a.Load) }
@@ -40,7 +42,7 @@ func shortHash(key string) uint32 { return uint32(hashed(key).hash >> 32) }
 // NewLoad sums up the loads of all keys of a member. It reorders them.
 func NewLoad(keys []KeyLoad) *Load {
 	slices.SortFunc(keys, heaviestFirst)
-	l := &Load{Heaviest: make(map[uint32]float64)}
+	l := &Load{Heaviest: make(map[uint32]float64), Noise: totalNoise(keys)}
 	for len(keys) > 0 && keys[0].Load > 0 && len(l.Heaviest) < maxHeaviest {
 		l.Heaviest[shortHash(keys[0].Key)] = keys[0].Load
 		keys = keys[1:]
@@ -54,6 +56,14 @@ func totalLoad(keys []KeyLoad) (total float64) {
 		total += k.Load
 	}
 	return total
+}
+
+func totalNoise(keys []KeyLoad) float64 {
+	var squares float64
+	for _, k := range keys {
+		squares += k.Noise * k.Noise
+	}
+	return min(math.Round(math.Sqrt(squares)), maxLoad)
 }
 
 // of returns the load of one of the member's keys. Any program can publish a report, so the number may be nonsense.
@@ -80,14 +90,14 @@ func (l *Load) Describes(keys []KeyLoad) bool {
 		}
 		totalError += err
 	}
-	return math.Abs(totalError) <= tolerance
+	return math.Abs(totalError) <= tolerance && math.Abs(totalNoise(keys)-l.Noise) <= tolerance
 }
 
 func (l *Load) equal(other *Load) bool {
 	if l == nil || other == nil {
 		return l == other
 	}
-	return l.Other == other.Other && maps.Equal(l.Heaviest, other.Heaviest)
+	return l.Other == other.Other && l.Noise == other.Noise && maps.Equal(l.Heaviest, other.Heaviest)
 }
 
 // evenLoad returns the load that each of some members would have in a perfect balance. A key that is heavier than that

@@ -15,6 +15,8 @@ const (
 	aimAbove = 1.05
 	// A key that fits nowhere must lower the maximum by this factor, or the balance would chase each fluctuation.
 	minGain = 1.1
+	// A load must also be off by so many standard errors. Keys with rare events would otherwise move by chance.
+	minErrors = 2.5
 )
 
 // A loadBalance finds the moves that even out the loads of some members. Its result depends only on the view, so all members
@@ -23,6 +25,7 @@ type loadBalance struct {
 	members []*draft
 	// even is the result of evenLoad. lowestMax is the larger of the average load and the heaviest key.
 	even, lowestMax   float64
+	usualNoise        float64 // the median of the members
 	evenKeys, ceiling int
 
 	moves []move
@@ -51,9 +54,14 @@ type move struct {
 func newLoadBalance(members []*holding) *loadBalance {
 	b := &loadBalance{evenKeys: evenShare(members), ceiling: twiceAShare(totalKeys(members), len(members))}
 	var total float64
+	var noises []float64
 	for _, m := range members {
 		b.members = append(b.members, &draft{holding: *m})
 		total += m.load
+		noises = append(noises, m.report.Load.Noise)
+	}
+	if slices.Sort(noises); len(noises) > 0 {
+		b.usualNoise = noises[len(noises)/2]
 	}
 	keyLoads := keyLoadsOf(members)
 	b.even = evenLoad(keyLoads, len(members))
@@ -61,8 +69,15 @@ func newLoadBalance(members []*holding) *loadBalance {
 	return b
 }
 
-func (b *loadBalance) isOverloaded(m *draft) bool   { return m.load > overloadAbove*b.lowestMax }
-func (b *loadBalance) isUnderloaded(m *draft) bool  { return m.load < underloadBelow*b.even }
+func (b *loadBalance) isOverloaded(m *draft) bool {
+	return m.load > overloadAbove*b.lowestMax && m.load-b.lowestMax > minErrors*m.report.Load.Noise
+}
+
+// isUnderloaded does not use the member's own noise, which is 0 as long as its keys have had no event.
+func (b *loadBalance) isUnderloaded(m *draft) bool {
+	return m.load < underloadBelow*b.even && b.even-m.load > minErrors*b.usualNoise
+}
+
 func (b *loadBalance) hasTooManyKeys(m *draft) bool { return m.keys > b.ceiling }
 
 // hasTooFewKeys is for a member that could relieve the others of keys with little load.

@@ -6,27 +6,41 @@ import (
 	"time"
 )
 
-// meterIntervals is the number of intervals over which a Meter averages.
-const meterIntervals = 9
+const (
+	// A Meter averages up to maxIntervals, so that a load which varies seems steady.
+	maxIntervals = 30
+	// If the last recentIntervals show another load, it forgets the earlier ones. The two loads must differ by the factor
+	// minChange, and by minDeviations standard deviations.
+	recentIntervals = 6
+	minChange       = 2
+	minDeviations   = 4
+	// The load of a silent key fades to zero over fadeIntervals of the usual length.
+	fadeIntervals = 6
+)
 
-// A Meter measures the load of one key. It averages the last few intervals, each of which ends with a sample that shows
-// progress. So the window of a busy key is short, and a key that reports a batch every few minutes has a steady load too.
+// A Meter measures the load of one key. It averages over intervals, each of which ends with a sample that shows progress. So
+// a key that reports a batch every few minutes has a steady load too.
 type Meter struct {
-	intervals []interval // oldest first; none until the key has had a load
-	openedAt  time.Time  // when the current interval began
-	counted   uint64     // the key's units until then
+	// Load is the key's load, and Noise its standard error.
+	Load, Noise float64
+
+	intervals intervals // oldest first
+	openedAt  time.Time // when the current interval began
+	counted   uint64    // the key's units until then
 }
 
 type interval struct {
-	units  float64
-	length time.Duration
+	units, hours float32
 }
+
+type intervals []interval
 
 // NewMeter returns the meter of a key that starts now. load is the key's last load on its former member, or 0.
 func NewMeter(load float64, now time.Time) *Meter {
-	m := &Meter{openedAt: now}
+	m := &Meter{Load: load, openedAt: now}
 	if load > 0 {
-		m.intervals = slices.Repeat([]interval{{units: load * SampleInterval.Hours(), length: SampleInterval}}, meterIntervals)
+		hours := min(max(1/load, SampleInterval.Hours()), maxMeterInterval.Hours()) // the key needs that long for one unit
+		m.intervals = slices.Repeat(intervals{{units: float32(load * hours), hours: float32(hours)}}, 2*recentIntervals)
 	}
 	return m
 }
@@ -35,41 +49,65 @@ func NewMeter(load float64, now time.Time) *Meter {
 //
 // A key that fails keeps its load. Otherwise a member whose keys fail would seem idle, and would get more keys.
 func (m *Meter) Sample(units uint64, isFailing bool, now time.Time) {
-	current := interval{units: float64(units - m.counted), length: now.Sub(m.openedAt)}
-	switch {
-	case current.length < SampleInterval/2: // a rate needs more time
-		return
-	case current.units > 0:
+	switch open := now.Sub(m.openedAt); {
+	case open < SampleInterval/2: // a rate needs more time
+	case units != m.counted:
+		m.add(interval{units: float32(units - m.counted), hours: float32(min(open, maxMeterInterval).Hours())})
+		m.openedAt, m.counted = now, units
+		m.update(1)
 	case isFailing:
 		m.openedAt = now
-		return
-	case !m.isOverdue(current.length):
-		return
+	case len(m.intervals) > 0:
+		_, hours := m.intervals.sum()
+		missed := max(open.Hours()/(hours/float64(len(m.intervals)))-1, 0)
+		m.update(max(1-missed/fadeIntervals, 0))
+		if missed >= fadeIntervals {
+			m.intervals = nil
+		}
 	}
-	current.length = min(current.length, maxMeterInterval)
-	m.intervals = append(slices.Delete(m.intervals, 0, max(len(m.intervals)+1-meterIntervals, 0)), current)
-	m.openedAt = now
-	m.counted = units
 }
 
-// isOverdue reports whether a silence is so unusual for the key that its load must have dropped.
-func (m *Meter) isOverdue(silence time.Duration) bool {
-	return len(m.intervals) > 0 && silence >= min(2*m.sum().length/time.Duration(len(m.intervals)), maxMeterInterval)
+func (m *Meter) add(latest interval) {
+	m.intervals = append(slices.Delete(m.intervals, 0, max(len(m.intervals)+1-maxIntervals, 0)), latest)
+	if earlier := len(m.intervals) - recentIntervals; earlier > 0 && m.intervals[earlier:].differFrom(m.intervals[:earlier]) {
+		m.intervals = slices.Delete(m.intervals, 0, earlier)
+	}
 }
 
-func (m *Meter) sum() (all interval) {
-	for _, i := range m.intervals {
-		all.units += i.units
-		all.length += i.length
+// update sets the results. share is the part of the load that has not faded.
+func (m *Meter) update(share float64) {
+	units, hours := m.intervals.sum()
+	deviation := units // a single interval says little
+	if len(m.intervals) > 1 {
+		deviation = m.intervals.deviation() * math.Sqrt(float64(len(m.intervals)))
 	}
-	return all
+	m.Load = min(math.Round(share*units/hours), maxLoad)
+	m.Noise = min(share*deviation/hours, maxLoad)
 }
 
-// Load returns the key's load.
-func (m *Meter) Load() float64 {
-	if len(m.intervals) == 0 {
-		return 0
+func (all intervals) sum() (units, hours float64) {
+	for _, i := range all {
+		units += float64(i.units)
+		hours += float64(i.hours)
 	}
-	all := m.sum()
-	return min(math.Round(all.units/all.length.Hours()), maxLoad)
+	return units, hours
+}
+
+// deviation returns the standard deviation of an interval's units from what its length predicts.
+func (all intervals) deviation() float64 {
+	units, hours := all.sum()
+	var squares float64
+	for _, i := range all {
+		residual := float64(i.units) - float64(i.hours)*units/hours
+		squares += residual * residual
+	}
+	return math.Sqrt(squares / float64(max(len(all)-1, 1)))
+}
+
+func (all intervals) differFrom(earlier intervals) bool {
+	units, hours := all.sum()
+	earlierUnits, earlierHours := earlier.sum()
+	expected := hours * earlierUnits / earlierHours
+	return max(units, expected) > minChange*min(units, expected) &&
+		math.Abs(units-expected) > minDeviations*earlier.deviation()*math.Sqrt(float64(len(all)))
 }
