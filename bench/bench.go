@@ -61,6 +61,8 @@ var jobs = []job{
 	{instancesJob, (*bench).instances, false, "callers in five processes with Discover, with Peers, and with one Redis; hand-offs among them; the cost of an idle instance"},
 	{spreadJob, (*bench).spreadKeys, false, "election.Spread beside one Run for each key, on 3 and 30 pods: log entries, idle cost, memory and pauses; runs only if -job names it"},
 	{spreadCostJob, (*bench).spreadCost, false, "CPU time and allocations for one key's restart and for one moved key, among 3,000 and 60,000 keys; runs only if -job names it"},
+	{spreadLoadJob, (*bench).spreadLoad, false, "how well and how soon a spread balances Zipf loads of 300 and 30,000 keys, and what Progress costs; runs only if -job names it"},
+	{routerJob, (*bench).routeRequests, false, "a forwarded request beside a plain ReverseProxy, and a local one beside the handler, among 300 and 100,000 keys; runs only if -job names it"},
 	{cronJob, (*bench).cron, false, "log entries for one run of election.Cron, on 3 and 30 pods"},
 	{thinJob, (*bench).thin, false, "one caller in Python and one in Node, beside redis-py; needs node, redis-server and python3-redis"},
 	{healingJob, (*bench).healing, false, "time until replicas that lost their disks vote again"},

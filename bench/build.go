@@ -34,7 +34,8 @@ func (b *bench) build(ctx context.Context, dir string) {
 	}
 	if b.wants(busyJob) || b.wants(processesJob) || b.wants(slotsJob) ||
 		b.wants(healingJob) || b.wants(serviceJob) || b.wants(mixJob) || b.wants(coldJob) || b.wants(surgeJob) || b.wants(thinJob) ||
-		b.wants(holdJob) || b.wants(holdManyJob) || b.wants(burstJob) || b.wants(spreadJob) || b.wants(spreadCostJob) || b.wants(cronJob) {
+		b.wants(holdJob) || b.wants(holdManyJob) || b.wants(burstJob) || b.wants(spreadJob) || b.wants(spreadCostJob) || b.wants(cronJob) ||
+		b.wants(spreadLoadJob) || b.wants(routerJob) {
 		fmt.Fprintln(b.progress, "compiling one replica")
 		b.built.lean = compile(ctx, filepath.Join(dir, "replica"), "-tags=lean", library+"/bench")
 	}

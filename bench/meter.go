@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // A serverHost is a system whose server is a further process.
@@ -38,4 +40,20 @@ func (o order) meter(ctx context.Context, s system, values map[string]float64) {
 	if after, still := spent(); ok && still {
 		values["cpu_percent"] = 100 * (after - before).Seconds() / time.Since(began).Seconds()
 	}
+}
+
+// timeCallers runs callers at once, and returns the processor time that this process has spent meanwhile. Only Linux reports
+// that, so elsewhere it returns the elapsed time.
+func timeCallers(n int, call func(caller int) error) (time.Duration, error) {
+	began := time.Now()
+	before, _ := processorTime()
+	var callers errgroup.Group
+	for caller := range n {
+		callers.Go(func() error { return call(caller) })
+	}
+	err := callers.Wait()
+	if after, ok := processorTime(); ok {
+		return after - before, err
+	}
+	return time.Since(began), err
 }

@@ -49,6 +49,8 @@ type plan struct {
 	healing      healingPlan
 	spread       spreadPlan
 	spreadCost   spreadCostPlan
+	spreadLoad   spreadLoadPlan
+	router       routerPlan
 	cron         cronPlan
 
 	replicasHavePriority bool // the processes of clients get a lower priority for the CPU
@@ -78,6 +80,8 @@ func fullPlan() plan {
 		healing:         fullHealingPlan(),
 		spread:          fullSpreadPlan(),
 		spreadCost:      fullSpreadCostPlan(),
+		spreadLoad:      fullSpreadLoadPlan(),
+		router:          fullRouterPlan(),
 		cron:            cronPlan{pods: []int{3, 30}, period: 12 * time.Second, periods: 8},
 		listed:          []int{20_000, 200_000, wantLocks},
 		instanceCallers: []int{replicas, fewInstanceCallers, goalCallers}, extraInstanceRounds: 8,
@@ -102,6 +106,8 @@ func shortPlan() plan {
 		healing:         shortHealingPlan(),
 		spread:          shortSpreadPlan(),
 		spreadCost:      shortSpreadCostPlan(),
+		spreadLoad:      shortSpreadLoadPlan(),
+		router:          shortRouterPlan(),
 		cron:            cronPlan{pods: []int{3, 8}, period: 3 * time.Second, periods: 2},
 		listed:          []int{2000, 20_000},
 		instanceCallers: []int{fewInstanceCallers, goalCallers},

@@ -39,6 +39,8 @@ func (rs *rows) figures() (fs []figure) {
 	fs = append(fs, rs.instanceFigures()...)
 	fs = append(fs, rs.spreadFigures()...)
 	fs = append(fs, rs.spreadCostFigures()...)
+	fs = append(fs, rs.spreadLoadFigures()...)
+	fs = append(fs, rs.routerFigures()...)
 	fs = append(fs, rs.cronFigures()...)
 	fs = append(fs, rs.thinFigures()...)
 	fs = append(fs, rs.groupFigures()...)

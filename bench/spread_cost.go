@@ -118,23 +118,8 @@ func (c *spreadCase) costTurn(ctx context.Context) (map[string]float64, error) {
 
 // costOfEach adds the cost of an event to values, divided by the growth of one of the pods' counters.
 func (c *spreadCase) costOfEach(ctx context.Context, values map[string]float64, name, counter string, event func() error) error {
-	grown := make(map[string]float64)
-	add := func(sign float64) error {
-		got, err := c.pods.askAll(ctx, func(uint64) order { return order{Do: "spread cost"} })
-		for _, totals := range got {
-			for what, total := range totals {
-				grown[what] += sign * total
-			}
-		}
-		return err
-	}
-	if err := add(-1); err != nil {
-		return err
-	}
-	if err := event(); err != nil {
-		return err
-	}
-	if err := add(+1); err != nil {
+	grown, err := c.growthDuring(ctx, event)
+	if err != nil {
 		return err
 	}
 	values[name+"s"] = grown[counter]
@@ -143,6 +128,22 @@ func (c *spreadCase) costOfEach(ctx context.Context, values map[string]float64, 
 		values[name+"_cpu_us"] = spent * 1e6 / grown[counter]
 	}
 	return nil
+}
+
+// growthDuring returns by how much the counters of all pods together grow during an event.
+func (c *spreadCase) growthDuring(ctx context.Context, event func() error) (map[string]float64, error) {
+	before, err := c.pods.sum(ctx, order{Do: "spread cost"})
+	if err != nil {
+		return nil, err
+	}
+	if err := event(); err != nil {
+		return nil, err
+	}
+	grown, err := c.pods.sum(ctx, order{Do: "spread cost"})
+	for what := range grown {
+		grown[what] -= before[what]
+	}
+	return grown, err
 }
 
 func (rs *rows) spreadCostFigures() (fs []figure) {

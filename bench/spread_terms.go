@@ -51,6 +51,19 @@ func (h *termHistory) endAll(pod uint64, at time.Time) {
 	}
 }
 
+// running returns the keys that run on each pod.
+func (h *termHistory) running() map[uint64][]string {
+	keys := make(map[uint64][]string)
+	for key, spans := range h.byKey {
+		for _, span := range spans {
+			if span.to.IsZero() {
+				keys[span.pod] = append(keys[span.pod], key)
+			}
+		}
+	}
+	return keys
+}
+
 // termMoves describe the terms that began in some period.
 type termMoves struct {
 	terms    int

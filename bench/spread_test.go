@@ -52,6 +52,24 @@ func spreadCostSmoke(t *testing.T) {
 	}
 }
 
+// spreadLoadSmoke leaves a spread no time to balance its loads.
+func spreadLoadSmoke(t *testing.T) {
+	b := tiny(t, []string{quorumlockName}, spreadLoadJob)
+	b.plan.spreadLoad = spreadLoadPlan{sizes: []spreadSize{{pods: 2, keys: 30}}, balance: reportInterval, rest: 100 * time.Millisecond, callers: []int{3}, calls: 30}
+	var err error
+	b.built.lean.path, err = os.Executable()
+	require.NoError(t, err)
+	b.run(t.Context())
+	require.Empty(t, b.missing)
+	require.Empty(t, b.rows.invalid)
+	values := b.rows.find(key{spreadLoadJob, spreadName, 2, 30, ""}).Values
+	require.InDelta(t, 1.66, values["busiest_at_first"], 0.01, "one pod has the 15 heaviest keys")
+	require.Contains(t, values, "progress_3_callers_ns")
+	for _, name := range []string{"busiest", "balanced_after_s", "rest_moves_percent"} {
+		require.NotNil(t, figureOf(b.rows.figures(), "spread_load_30_2_"+name), name)
+	}
+}
+
 func TestTermHistoryFindsPausesAndOverlaps(t *testing.T) {
 	at := func(second int64) time.Time { return time.Unix(second, 0) }
 	began := func(key string, second int64) termChange { return termChange{Key: key, Began: true, At: at(second)} }
@@ -61,6 +79,8 @@ func TestTermHistoryFindsPausesAndOverlaps(t *testing.T) {
 	h.add(3, []termChange{began("stays", 1)})
 	h.endAll(1, at(20))
 
+	require.Equal(t, []string{"stays"}, h.running()[3])
+	require.Empty(t, h.running()[1])
 	require.Equal(t, 7, h.since(at(0)).terms)
 	moves := h.since(at(10))
 	require.Equal(t, 3, moves.terms)
