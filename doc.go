@@ -99,7 +99,7 @@
 //		return export(ctx, term.Token()) // ctx is canceled before another process leads
 //	})
 //
-// election.Spread holds one such election for each of many keys, such as tenants, and divides the keys evenly among the
+// election.Spread holds one such election for each of many keys, such as tenants, and divides the keys among the
 // processes.
 //
 // # Jobs that run once

@@ -1,6 +1,6 @@
 // Package election runs a function in at most one process, and fails over to another when that one dies. [Run] is for
 // a function that runs all the time, and [Cron] for one that runs on a schedule. [Spread] runs a function for each of many
-// keys, and divides the keys evenly among the processes.
+// keys, and divides the keys among the processes. Package router takes HTTP requests to the process of a key or a singleton.
 //
 //	err := election.Run(ctx, node, "exporter", func(ctx context.Context, term *election.Term) error {
 //		return export(ctx, term.Token()) // until ctx ends

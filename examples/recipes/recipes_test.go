@@ -2,25 +2,17 @@
 package recipes
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"io"
 	"log/slog"
-	"maps"
-	"net"
 	"net/http"
-	"net/http/httptrace"
 	"os/exec"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/riverqueue/river"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/app"
-	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/fencing/httpfence"
 )
@@ -41,130 +33,6 @@ func oneAtATime(node *quorumlock.Node, resource func(*http.Request) string, next
 		defer cancel()
 		next.ServeHTTP(w, r.WithContext(httpfence.NewContext(ctx, hold.Name(), hold.Token())))
 	})
-}
-
-func byTenant(node *quorumlock.Node, next http.Handler) *router {
-	return &router{node: node, next: next, name: func(r *http.Request) string { return "tenant/" + r.PathValue("tenant") }}
-}
-
-func leadTenants(ctx context.Context, rt *router, self string, tenants func(context.Context) ([]string, error)) error {
-	return election.Spread(ctx, rt.node, "tenant/", tenants, func(ctx context.Context, _ string, term *election.Term) error {
-		rt.add(term)
-		<-ctx.Done()
-		return nil
-	}, election.Value(self))
-}
-
-type router struct {
-	node  *quorumlock.Node
-	name  func(*http.Request) string // the election whose leader must handle the request
-	next  http.Handler
-	terms sync.Map // the terms of this process, by name
-}
-
-// add lets this process handle the requests of an election until the term ends.
-func (rt *router) add(term *election.Term) {
-	rt.terms.Store(term.Name(), term)
-	go func() {
-		<-term.Done()
-		rt.terms.CompareAndDelete(term.Name(), term)
-	}()
-}
-
-func (rt *router) handle(w http.ResponseWriter, r *http.Request, term *election.Term) {
-	ctx, cancel := term.Context(r.Context()) // canceled when the term ends
-	defer cancel()
-	r.Header.Del("To-Leader")
-	r.Header.Del("Expect")
-	rt.next.ServeHTTP(w, r.WithContext(httpfence.NewContext(ctx, term.Name(), term.Token())))
-}
-
-func (rt *router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20)) // each attempt needs the body
-	if err != nil {
-		http.Error(w, "the body is incomplete or too large", http.StatusBadRequest)
-		return
-	}
-	r.ContentLength = int64(len(body))
-	r.TransferEncoding = nil
-	patience, stop := context.WithTimeout(r.Context(), 15*time.Second)
-	defer stop()
-	for ; patience.Err() == nil; time.Sleep(100 * time.Millisecond) {
-		r.Body = io.NopCloser(bytes.NewReader(body))
-		if rt.try(patience, w, r) {
-			return
-		}
-	}
-	http.Error(w, "no leader at the moment", http.StatusServiceUnavailable)
-}
-
-func (rt *router) try(ctx context.Context, w http.ResponseWriter, r *http.Request) (answered bool) {
-	name := rt.name(r)
-	if term, ok := rt.terms.Load(name); ok && term.(*election.Term).Err() == nil {
-		rt.handle(w, r, term.(*election.Term))
-		return true
-	}
-	if r.Header.Get("To-Leader") != "" { // a second hop could be a loop, so the sender tries again
-		w.Header().Set("Not-Leader", "true")
-		w.WriteHeader(http.StatusServiceUnavailable)
-		return true
-	}
-	leader, err := election.LeaderOf(ctx, rt.node, name)
-	return err == nil && forward(w, r, leader.Value)
-}
-
-// forward returns false, and writes no response, if the request has certainly not been handled.
-func forward(w http.ResponseWriter, r *http.Request, address string) (answered bool) {
-	body := &heldBody{ReadCloser: r.Body}
-	out := r.Clone(httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{Got100Continue: body.release}))
-	out.Body = body
-	out.ProtoMajor, out.ProtoMinor = 1, 1
-	out.URL.Scheme, out.URL.Host = "http", address
-	out.Header.Set("To-Leader", "true")
-	out.Header.Set("Expect", "100-continue")
-	out.TransferEncoding = []string{"chunked"} // so that the receiver must ask even for an empty body
-	resp, err := transport.RoundTrip(out)
-	if err != nil {
-		if body.isReleased.Load() {
-			http.Error(w, "the leader may have handled the request", http.StatusBadGateway)
-		}
-		return body.isReleased.Load()
-	}
-	defer resp.Body.Close()
-	if resp.Header.Get("Not-Leader") != "" {
-		return false
-	}
-	relay(w, resp)
-	return true
-}
-
-// A heldBody is sent only once the receiver has asked for it.
-type heldBody struct {
-	io.ReadCloser
-	isReleased atomic.Bool
-}
-
-func (b *heldBody) release() { b.isReleased.Store(true) }
-
-func (b *heldBody) Read(p []byte) (int, error) {
-	if !b.isReleased.Load() {
-		return 0, errors.New("the receiver does not respond")
-	}
-	return b.ReadCloser.Read(p)
-}
-
-var transport = &http.Transport{
-	DialContext:           (&net.Dialer{Timeout: 2 * time.Second}).DialContext,
-	DisableKeepAlives:     true,            // only a new connection shows quickly that a machine is dead
-	ExpectContinueTimeout: 2 * time.Second, // then the receiver counts as frozen
-}
-
-func relay(w http.ResponseWriter, resp *http.Response) {
-	maps.Copy(w.Header(), resp.Header)
-	w.WriteHeader(resp.StatusCode)
-	if _, err := io.Copy(w, resp.Body); err != nil {
-		panic(http.ErrAbortHandler) // the client must not take a part for the whole response
-	}
 }
 
 type invoiceArgs struct {

@@ -35,7 +35,7 @@ func TestThePageShowsWhatIsTried(t *testing.T) {
 	source, err := os.ReadFile("recipes_test.go")
 	require.NoError(t, err)
 	recipes := regexp.MustCompile("(?s)```go\n(.*?\n)```").FindAllStringSubmatch(string(page), -1)
-	require.Len(t, recipes, 14)
+	require.Len(t, recipes, 7)
 	for _, r := range recipes {
 		require.Contains(t, string(source), "\n"+r[1])
 		require.LessOrEqual(t, strings.Count(r[1], "\n"), longest, r[1])
