@@ -14,7 +14,7 @@ const (
 	aimBelow = 0.9
 	aimAbove = 1.05
 	// A key that fits nowhere must lower the maximum by this factor, or the balance would chase each fluctuation.
-	minGain = 1.1
+	minGain = 1.05
 	// A load must also be off by so many standard errors. Keys with rare events would otherwise move by chance.
 	minErrors = 2.5
 )
@@ -220,7 +220,7 @@ func (b *loadBalance) separateHeavyKeys(m *draft) (receivers []*draft) {
 		}
 		to := b.lowest(func(a, b *draft) int { return cmp.Or(cmp.Compare(rest[a], rest[b]), byLoad(a, b)) },
 			func(other *draft) bool { return other != m })
-		if to != nil && rest[to]+c.Load <= max(kept/minGain, minGain*b.lowestMax) && b.makeRoom(to, c, m) {
+		if to != nil && rest[to]+c.Load <= kept/minGain && b.makeRoom(to, c, m) {
 			b.move(c, m, to)
 			receivers = append(receivers, to)
 			kept -= c.Load
