@@ -19,6 +19,7 @@ var instanceChecks = []namedCheck{
 	{"cron shutdowns are no deaths", (*checker).cronShutdownsAreNoDeaths},
 	{"cron skips are not called unknown", (*checker).cronUnknownRunsAreUnknown},
 	{"keys are balanced", (*checker).keysAreBalanced},
+	{"loads are balanced", (*checker).loadsAreBalanced},
 	{"keys pause briefly", (*checker).keysPauseBriefly},
 	{"pods have few keys", (*checker).podsHaveFewKeys},
 	{"keys do not move", (*checker).keysDoNotMove},

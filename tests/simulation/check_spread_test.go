@@ -30,6 +30,7 @@ type verdict struct {
 
 // keysAreBalanced: once the members have stayed the same and locks have worked for a minute, exactly the listed keys
 // run, and the members' numbers of keys differ by at most one. A key with two deaths may wait, and may delay the balance.
+// If the keys have loads, their numbers need only stay within the ceiling.
 func (k *checker) keysAreBalanced() {
 	for _, v := range k.judgeTallies() {
 		if v.isDue && v.problem != "" && !v.isExcused {
@@ -41,13 +42,16 @@ func (k *checker) keysAreBalanced() {
 func (k *checker) judgeTallies() (verdicts []verdict) {
 	var previous Tally
 	var calmSince moment
-	for _, t := range k.Tallies {
+	for i, t := range k.Tallies {
 		isCalm := k.isCalmBetween(previous, t)
 		if !isCalm {
 			calmSince = t.At
 		}
 		due := max(calmSince+k.Plan.atMost(balanceTime), t.ListedAt+k.Plan.atMost(newListTime))
 		v := verdict{Tally: t, calmSince: calmSince, isCalm: isCalm, isDue: t.At >= due, problem: k.imbalance(t)}
+		if k.Plan.has(changingLoads) {
+			v.problem = problemUnderLoad(k.Tallies[:i+1])
+		}
 		v.isExcused = v.isDue && v.problem != "" && k.isDelayedByDeaths(t, due)
 		verdicts = append(verdicts, v)
 		previous = t

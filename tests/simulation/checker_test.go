@@ -88,7 +88,23 @@ func (s sketch) trials(from, to float64, allRespond bool, err string) {
 // tallies adds a tally every two seconds, in which a replica and a client run the given numbers of keys. It returns the last.
 func (s sketch) tallies(from, to float64, ofReplica, ofClient int) *Tally {
 	for ; from <= to; from += 2 {
-		s.Tallies = append(s.Tallies, Tally{At: at(from), Shares: []Share{{string(kindReplica), ofReplica, true}, {string(kindClient), ofClient, true}}})
+		s.Tallies = append(s.Tallies, Tally{At: at(from), Shares: []Share{
+			{Life: string(kindReplica), Keys: ofReplica, IsReady: true}, {Life: string(kindClient), Keys: ofClient, IsReady: true}}})
+	}
+	return &s.Tallies[len(s.Tallies)-1]
+}
+
+// loadedTallies adds a tally every two seconds until a moment, in which three members have the given loads and the keys of a
+// plan with changingLoads. It returns the last.
+func (s sketch) loadedTallies(to float64, loads [3]float64) *Tally {
+	s.Plan.Features = []feature{discovery, changingLoads}
+	for now := 2.; now <= to; now += 2 {
+		t := Tally{At: at(now), HeaviestKey: 1}
+		for i, load := range loads {
+			t.Shares = append(t.Shares, Share{Life: s.Lives[i].Name, Keys: numLoadedKeys / len(loads), IsReady: true, Load: load})
+			t.TotalLoad += load
+		}
+		s.Tallies = append(s.Tallies, t)
 	}
 	return &s.Tallies[len(s.Tallies)-1]
 }
@@ -706,6 +722,38 @@ var badHistories = []struct {
 		last := s.tallies(2, 62, 6, 0)
 		last.Shares[1].IsReady, last.Missing = false, []string{"a"}
 		return func() { last.Missing = nil }
+	}},
+	{"keys are balanced", "a pod with loads is above the ceiling", func(s sketch) func() {
+		last := s.loadedTallies(62, [3]float64{10, 10, 10})
+		last.Shares[0].Keys = 2*numLoadedKeys/3 + 1
+		return func() { last.Shares[0].Keys-- }
+	}},
+	{"keys are balanced", "a key with a load pauses for longer than a move", func(s sketch) func() {
+		s.loadedTallies(62, [3]float64{10, 10, 10})
+		recent := s.Tallies[len(s.Tallies)-4:]
+		for i := range recent {
+			recent[i].Missing = []string{"a"}
+		}
+		return func() { recent[0].Missing = nil }
+	}},
+	{"loads are balanced", "a pod has too much for the average", func(s sketch) func() {
+		last := s.loadedTallies(182, [3]float64{121, 90, 89})
+		return func() { last.Shares[0].Load = 119 }
+	}},
+	{"loads are balanced", "a pod has too much for its heavy key", func(s sketch) func() {
+		last := s.loadedTallies(182, [3]float64{121, 10, 10})
+		last.HeaviestKey = 100
+		return func() { last.HeaviestKey = 101 }
+	}},
+	{"loads are balanced", "three minutes after a change of the loads", func(s sketch) func() {
+		last := s.loadedTallies(200, [3]float64{10, 10, 10})
+		last.Shares[0].Load, last.LoadedAt = 20, at(20)
+		return func() { last.LoadedAt = at(21) }
+	}},
+	{"loads are balanced", "three minutes after a fault", func(s sketch) func() {
+		s.fault(cut, 1, 20)
+		s.loadedTallies(200, [3]float64{20, 5, 5})
+		return func() { s.Faults[0].To = at(21) }
 	}},
 	{"keys pause briefly", "the next term is late", func(s sketch) func() {
 		s.keyGoal(&Goal{What: keysWork, Limit: at(5)})

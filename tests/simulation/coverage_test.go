@@ -23,6 +23,9 @@ const (
 	balanceReached    = "spread: the balance is reached after a fault"
 	balanceAfterFault = "spread: the balance is due after a fault"
 	balanceOfNewList  = "spread: the balance is due for a changed list"
+
+	loadsDueAfterFault  = "spread: the balance of the loads is due after a fault"
+	loadsDueAfterChange = "spread: the balance of the loads is due after their change"
 )
 
 func callCase(k kind, isFast bool, method string) string {
@@ -100,6 +103,9 @@ func (n coverage) addBalances(k *checker) {
 			balanceReached:    followsFault && v.isCalm && v.problem == "",
 			balanceAfterFault: followsFault && v.isDue,
 			balanceOfNewList:  v.isDue && v.ListedAt > v.calmSince,
+
+			loadsDueAfterFault:  v.TotalLoad > 0 && v.areLoadsDue() && followsFault,
+			loadsDueAfterChange: v.TotalLoad > 0 && v.areLoadsDue() && v.LoadedAt > k.Tallies[0].LoadedAt,
 		} {
 			if applies && counted[name] != v.calmSince {
 				counted[name] = v.calmSince

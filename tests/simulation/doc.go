@@ -119,8 +119,17 @@
 //     than twice an even share.
 //   - Only one pod passes its Health check again. It runs all keys within 20 s.
 //
-// All members get the same list, and reading it never fails. The other tests have no Health check, and do not limit a
-// pod's keys before the balance is due, how many keys move, or for how long they pause.
+// TestInstancesWithChangingLoads (instances_loads_test.go) runs 96 keys, which report loads by Zipf's law with
+// Term.Progress (spread_loads_test.go). Each report is off by up to 30 %. A run has two rounds. In each, a key gets ten
+// times as busy, the loads are drawn anew, or most keys go idle. Meanwhile pods are scaled, updated, killed, cut off or
+// frozen. These goals (check_loads_test.go) replace the even numbers of keys:
+//
+//   - After a calm minute, no pod runs more than twice an even share. No key is missing for 5 s, which a move never takes.
+//   - Three minutes after the last fault or change of the loads, the busiest pod has at most 1.2 times the larger of the
+//     average load and the heaviest key. Each round waits for that moment.
+//
+// All members get the same list, and reading it never fails. Only TestInstancesWithTroubledKeys has a Health check, and
+// limits a pod's keys before the balance is due, how many keys move, or for how long they pause.
 //
 // # Bursts
 //

@@ -76,7 +76,9 @@ func newSingleEventPlan(seed uint64) *Plan {
 }
 
 // runsService reports whether the instances run the program of a Deployment, which lasts until the run ends.
-func (p *Plan) runsService() bool { return p.has(kubernetes) || p.has(singleEvent) }
+func (p *Plan) runsService() bool {
+	return p.has(kubernetes) || p.has(singleEvent) || p.has(changingLoads)
+}
 
 // expectOf records a goal for some pods, which applies until end is called.
 func (w *fleet) expectOf(pods []*pod, what goalKind, limit time.Duration) (end func()) {

@@ -100,9 +100,12 @@ func playInstances(t *testing.T, p *Plan) *History {
 		w.background.Go(w.pollHealth)
 		operator.Go(func() { w.runBursts(operating) })
 		operator.Go(func() { w.runTrials(operating) })
-		if p.has(kubernetes) {
+		switch {
+		case p.has(kubernetes):
 			w.playDeployment()
-		} else {
+		case p.has(changingLoads):
+			w.playRounds()
+		default:
 			w.startEvents()
 		}
 		w.busy.Wait()
@@ -123,11 +126,7 @@ func playInstances(t *testing.T, p *Plan) *History {
 
 // startEvents starts the first instances, the remote clients and the events, which may overlap.
 func (w *fleet) startEvents() {
-	w.busy.Go(func() {
-		f := w.begin(scale, "", "the first instances")
-		w.add(newDice(w.Seed, "first instances"), w.Replicas)
-		w.finish(f, 0)
-	})
+	w.busy.Go(w.addFirstInstances)
 	if w.has(clients) {
 		for id := range uint64(numRemoteClients) {
 			client := w.addProcess(kindClient, id+1)
@@ -140,6 +139,11 @@ func (w *fleet) startEvents() {
 			w.happen(e)
 		})
 	}
+}
+
+func (w *fleet) addFirstInstances() {
+	defer w.finish(w.begin(scale, "", "the first instances"), 0)
+	w.add(newDice(w.Seed, "first instances"), w.Replicas)
 }
 
 func newFleet(ctx context.Context, h *History, dir string, network *simnet.Network) *fleet {

@@ -128,6 +128,7 @@ type Plan struct {
 	MinReady      time.Duration // minReadySeconds of a Deployment
 	Names         []string
 	Events        []Event
+	Rounds        [][]Event `json:",omitempty"` // with changingLoads, in place of Events; At counts from the start of a round
 }
 
 // An Event is a fault or an operator's act. Its Seed decides whom it hits, and how.

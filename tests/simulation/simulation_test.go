@@ -145,8 +145,8 @@ func simulate(t *testing.T, seeds int, play func(*testing.T, *Plan) *History, ne
 	var off []feature
 	for name := range strings.FieldsFuncSeq(os.Getenv(withoutVar), func(r rune) bool { return r == ',' }) {
 		hasOdds := slices.ContainsFunc(slices.Concat(odds, realOdds, instanceOdds, deploymentOdds, singleEventOdds), func(o featureOdds) bool { return o.feature == feature(name) })
-		if !hasOdds && !slices.Contains(slices.Concat(keyTroubles...), feature(name)) {
-			t.Fatalf("%s has %q: must be a feature of a file *plan_test.go, or of keyTroubles", withoutVar, name)
+		if !hasOdds && !slices.Contains(slices.Concat(slices.Concat(keyTroubles...), loadChanges), feature(name)) {
+			t.Fatalf("%s has %q: must be a feature of a file *plan_test.go, of keyTroubles or of loadChanges", withoutVar, name)
 		}
 		off = append(off, feature(name))
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// This file records what check_spread_test.go judges.
+// This file records what check_spread_test.go and check_loads_test.go judge.
 
 // fullMinute is on if instances run for the whole of balanceTime after a fault, as replicas with a spread always do.
 // Without it they run only until the keys are balanced. That is quicker, but does not show that the keys stay balanced.
@@ -22,13 +22,17 @@ type Tally struct {
 	Missing  []string `json:",omitempty"` // listed keys that run nowhere
 	Unlisted []string `json:",omitempty"` // keys that run, but are not listed
 	Deadly   []string `json:",omitempty"` // keys that the members' statistics call so
+
+	LoadedAt               moment  `json:",omitempty"` // when the loads last changed
+	TotalLoad, HeaviestKey float64 `json:",omitempty"`
 }
 
-// A Share is the number of keys that one member runs.
+// A Share is the number of keys that one member runs, and their load.
 type Share struct {
 	Life    string
 	Keys    int
 	IsReady bool
+	Load    float64 `json:",omitempty"`
 }
 
 func (w *world) tally() {
@@ -55,6 +59,7 @@ func (w *world) tally() {
 		}
 		t.Unlisted = slices.Sorted(maps.Keys(running))
 		t.ListedAt = w.list.changedAt
+		w.weigh(&t, members)
 		w.history.Tallies = append(w.history.Tallies, t)
 	})
 }
@@ -62,7 +67,11 @@ func (w *world) tally() {
 // awaitBalance waits until the balance is reached, and with fullMinute until it is due too. It gives up after some minutes,
 // and leaves it to the checks whether that is a violation.
 func (w *world) awaitBalance() {
-	for end := w.now() + 4*balanceTime; w.now() < end && pause(w.ctx, tallyPeriod); {
+	patience := 4 * balanceTime
+	if w.has(changingLoads) {
+		patience += loadBalanceTime
+	}
+	for end := w.now() + patience; w.now() < end && pause(w.ctx, tallyPeriod); {
 		var isDone bool
 		w.note(func() { isDone = newChecker(w.history).canJudgeBalance() })
 		if isDone {
@@ -78,6 +87,9 @@ func (k *checker) canJudgeBalance() bool {
 		return false
 	}
 	last := verdicts[len(verdicts)-1]
+	if k.Plan.has(changingLoads) {
+		return last.problem == "" && last.areLoadsDue()
+	}
 	mayEndEarly := k.Plan.has(discovery) && !k.Plan.has(fullMinute)
 	// A problem may have an excuse that ends later, and the history lacks the terms that still run.
 	return last.problem == "" && (last.isDue || mayEndEarly && last.isCalm)

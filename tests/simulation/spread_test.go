@@ -47,9 +47,12 @@ func (c *Claim) isOfSpread() bool { return strings.HasPrefix(c.Name, spreadPrefi
 // the keys run.
 func (w *world) driveSpread() (stop func()) {
 	ctx, stop := context.WithCancel(w.ctx)
-	if w.has(fixedTenants) {
+	switch {
+	case w.has(fixedTenants):
 		w.startTenants()
-	} else {
+	case w.has(changingLoads):
+		w.startLoads()
+	default:
 		d := newDice(w.Seed, "keys")
 		w.redrawKeys(d, possibleKeys)
 		w.background.Go(func() {
@@ -142,6 +145,9 @@ func (m *member) leadKey(ctx context.Context, key string, term *election.Term) e
 		m.running[key] = true
 	})
 	defer m.note(func() { delete(m.running, key) })
+	if m.has(changingLoads) {
+		m.background.Go(func() { m.reportProgress(ctx, key, term) })
+	}
 
 	span := never
 	if fails {

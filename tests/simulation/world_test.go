@@ -41,6 +41,7 @@ type world struct {
 	lastRun   moment // the latest run of its job for which a claim was answered
 	list      keyList
 	tenants   tenants
+	loads     loads
 	members   []*member // of the spread, also those that have ended
 
 	counting sync.Mutex // held by countReplicas, so that an outage begins once
