@@ -47,6 +47,46 @@ func TestSpreadThroughAnUpdateAndItsRollback(t *testing.T) {
 	require.Equal(t, id, s.cluster.awaitVoters(t), "a new cluster was founded")
 }
 
+// A program that reports uneven loads replaces d59d7776. The members count keys until the last old one has left, and then
+// make room for the heavy key. The test above cannot show that: its crashes move keys too, and its records would expire
+// during the wait.
+func TestSpreadBalancesLoadsAfterAnUpdate(t *testing.T) {
+	t.Parallel()
+	const keys, heavyLoad = 60, 16 // with even numbers of keys, one member has 1.4 times the average load
+	s := newSharedSpread(t)
+	s.call.Keys, s.call.Loads = nil, make(map[string]int)
+	for i := range keys {
+		key := fmt.Sprint("k", i)
+		s.call.Keys, s.call.Loads[key] = append(s.call.Keys, key), 1
+	}
+	s.call.Loads["k0"] = heavyLoad
+	s.cluster.start(t, d59d7776)
+	s.cluster.awaitVoters(t)
+	for _, r := range s.cluster {
+		s.join(r)
+	}
+	testenv.Eventually(t, "the shares are even", func() bool {
+		return !slices.ContainsFunc(s.cluster, func(r *replica) bool { return s.keysOf(r) != keys/len(s.cluster) })
+	})
+	startsBefore := s.starts()
+
+	for i := range s.cluster {
+		s.replace(i, current)
+	}
+	t.Logf("%d moves in the update", s.starts()-startsBefore)
+	average := float64(keys-1+heavyLoad) / float64(len(s.cluster))
+	testenv.Eventually(t, "the loads are balanced", func() bool {
+		running, loads := s.audit(), make([]int, len(s.members))
+		for key, start := range running {
+			loads[start.Process] += s.call.Loads[key]
+		}
+		return len(running) == keys && float64(slices.Max(loads)) <= 1.2*average
+	})
+	moves := s.starts() - startsBefore
+	t.Logf("%d moves in all", moves)
+	require.LessOrEqual(t, moves, keys+keys/len(s.cluster), "each key moves once, and at most one share makes room")
+}
+
 // A sharedSpread is a spread whose members are the instances of a cluster.
 type sharedSpread struct {
 	t       *testing.T
@@ -70,13 +110,21 @@ func (s *sharedSpread) join(r *replica) {
 	r.must("JoinSpread", s.call)
 }
 
-// holders returns the holders of a key's record, or without a key the members, as an instance sees them.
-func (s *sharedSpread) holders(r *replica, key string) []protocol.Hold {
-	return ask[[]protocol.Hold](r.process, "Holders", s.call.Prefix+key+spread.LockSuffix)
+// accepting counts the members that accept keys, as an instance sees them.
+func (s *sharedSpread) accepting(r *replica) (members int) {
+	for _, value := range ask[[]string](r.process, "Values", s.call.Prefix+spread.LockSuffix) {
+		var report spread.Report
+		if json.Unmarshal([]byte(value), &report) == nil && report.State.Accepts() {
+			members++
+		}
+	}
+	return members
 }
 
 func (s *sharedSpread) hasRecord(r *replica) bool {
-	return slices.ContainsFunc(s.call.Keys, func(key string) bool { return len(s.holders(r, key)) > 0 })
+	return slices.ContainsFunc(s.call.Keys, func(key string) bool {
+		return len(ask[[]protocol.Hold](r.process, "Holders", s.call.Prefix+key+spread.LockSuffix)) > 0
+	})
 }
 
 // replaceAllButLast leaves the instance with the most keys, so that its crash matters.
@@ -93,7 +141,7 @@ func (s *sharedSpread) replace(i int, version *release) {
 	append(cluster{successor}, s.cluster...).list(s.t)
 	cluster{successor}.start(s.t, version)
 	s.join(successor)
-	testenv.Eventually(s.t, successor.name+" is a member", func() bool { return len(s.holders(old, "")) > len(s.cluster) })
+	testenv.Eventually(s.t, successor.name+" accepts keys", func() bool { return s.accepting(old) > len(s.cluster) })
 	old.must("LeaveSpread", none)
 	require.Zero(s.t, s.keysOf(old), "the keys of %s, which has left", old.name)
 	old.shutdown()
@@ -128,15 +176,27 @@ func (s *sharedSpread) keysOf(r *replica) (keys int) {
 	return keys
 }
 
-// audit checks that no key has run twice at once so far, and that its tokens have grown. It returns the start of each key
-// that runs.
-func (s *sharedSpread) audit() (running map[string]protocol.Event) {
+// starts returns the number of terms that have begun.
+func (s *sharedSpread) starts() int {
+	return len(slices.DeleteFunc(s.events(), func(e protocol.Event) bool { return e.Kind != protocol.Started }))
+}
+
+func (s *sharedSpread) events() (all []protocol.Event) {
 	text, err := os.ReadFile(s.journal.Name())
 	require.NoError(s.t, err)
-	running, latest := make(map[string]protocol.Event), make(map[string]protocol.Event)
 	for line := range bytes.Lines(text[:bytes.LastIndexByte(text, '\n')+1]) { // a member may be writing the rest
 		var e protocol.Event
 		require.NoError(s.t, json.Unmarshal(line, &e))
+		all = append(all, e)
+	}
+	return all
+}
+
+// audit checks that no key has run twice at once so far, and that its tokens have grown. It returns the start of each key
+// that runs.
+func (s *sharedSpread) audit() (running map[string]protocol.Event) {
+	running, latest := make(map[string]protocol.Event), make(map[string]protocol.Event)
+	for _, e := range s.events() {
 		switch e.Kind {
 		case protocol.Started:
 			step := fmt.Sprintf("%s has started on %s after %s", e.Key, s.members[e.Process].name, s.members[latest[e.Key].Process].name)

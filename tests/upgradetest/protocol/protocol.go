@@ -67,6 +67,8 @@ type Spread struct {
 	Keys    []string
 	Journal string // the file to which all members append their events
 	Process int    // names this process there
+	// Loads has the units that each key reports in a millisecond. d59d7776 cannot report any.
+	Loads map[string]int
 }
 
 // An Event is a line of a spread's journal, in JSON. The order of the lines is that of the events.

@@ -19,6 +19,9 @@ const windDown = 100 * time.Millisecond
 // leaveSpread ends the call that JoinSpread has begun, and returns its result.
 var leaveSpread func() error
 
+// reportLoad reports so many units in each millisecond, until ctx ends. progress.go sets it.
+var reportLoad = func(context.Context, *election.Term, int) {}
+
 // JoinSpread calls election.Spread in the background. Each key runs until its term ends.
 func (d *Driver) JoinSpread(s protocol.Spread, _ *protocol.None) error {
 	journal, err := os.OpenFile(s.Journal, os.O_WRONLY|os.O_APPEND, 0)
@@ -35,6 +38,7 @@ func (d *Driver) JoinSpread(s protocol.Spread, _ *protocol.None) error {
 		}
 		record(protocol.Started)
 		defer record(protocol.Ended)
+		go reportLoad(ctx, term, s.Loads[key])
 		<-ctx.Done()
 		time.Sleep(windDown)
 		return ctx.Err()
@@ -47,6 +51,15 @@ func (d *Driver) JoinSpread(s protocol.Spread, _ *protocol.None) error {
 	}
 	go func() { result <- election.Spread(ctx, d.node, s.Prefix, list, lead) }()
 	return nil
+}
+
+// Values returns what the holders of a lock publish.
+func (d *Driver) Values(name string, values *[]string) error {
+	info, err := d.node.Describe(ctx, name)
+	for _, h := range info.Holders {
+		*values = append(*values, string(h.Value))
+	}
+	return err
 }
 
 func (d *Driver) LeaveSpread(protocol.None, *protocol.None) error {
