@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -20,6 +19,9 @@ const (
 	msgStarts = "the tenant starts"
 	msgStops  = "the tenant stops"
 )
+
+// stepLimit ends a run in which the tenants do not move as they should.
+const stepLimit = 2 * time.Minute
 
 // A report is a record of a worker's log, or the news that the worker has exited.
 type report struct {
@@ -37,19 +39,19 @@ type director struct {
 	out   io.Writer
 	began time.Time
 
-	workers   map[uint64]*crew.Process // those that run
-	addresses []string
-	reports   chan report
-	closed    chan struct{}
-	history   history
+	workers map[uint64]*crew.Process // those that run
+	servers map[uint64]string        // the HTTP address of each
+	traffic <-chan time.Time         // nil while the tenants get no events
+	reports chan report
+	history history
 }
 
 func newDirector(dir string, out io.Writer) *director {
 	return &director{
 		dir: dir, out: out, began: time.Now(),
 		workers: make(map[uint64]*crew.Process),
-		reports: make(chan report, 1024),
-		closed:  make(chan struct{}),
+		servers: make(map[uint64]string),
+		reports: make(chan report, 1024), // far more than a run has, so no worker waits
 		history: make(history),
 	}
 }
@@ -63,44 +65,27 @@ func (d *director) explain(format string, args ...any) {
 	fmt.Fprintf(d.out, "        %s\n", fmt.Sprintf(format, args...))
 }
 
-// start adds workers to the discovery list, and runs this program once more for each.
+// start runs this program once more for each worker.
 func (d *director) start(ids ...uint64) error {
-	addresses, _, err := ports.Claim("127.0.0.1", len(ids))
+	addresses, _, err := ports.Claim("127.0.0.1", 2*len(ids))
 	if err != nil {
 		return err
 	}
-	d.addresses = append(d.addresses, addresses...)
-	listFile := filepath.Join(d.dir, "addresses")
-	if err := replaceFile(listFile, strings.Join(d.addresses, "\n")); err != nil {
-		return err
-	}
 	for i, id := range ids {
-		dir := filepath.Join(d.dir, fmt.Sprint("worker-", id))
-		worker := crew.Worker{ID: id, Env: workerEnv, Log: dir + ".log", Config: config{Address: addresses[i], Dir: dir, ListFile: listFile}}
-		process, err := crew.Start(worker, func(r report) { d.pass(id, r) }, func(status string) { d.pass(id, report{Time: time.Now(), exit: status}) })
+		d.servers[id] = addresses[len(ids)+i]
+		c := config{Name: fmt.Sprint("worker ", id), Dir: filepath.Join(d.dir, fmt.Sprint(id)), Address: addresses[i], HTTP: d.servers[id], All: addresses[:len(ids)]}
+		worker := crew.Worker{ID: id, Env: workerEnv, Log: c.Dir + ".log", Config: c}
+		pass := func(r report) {
+			r.worker = id
+			d.reports <- r
+		}
+		process, err := crew.Start(worker, pass, func(status string) { pass(report{Time: time.Now(), exit: status}) })
 		if err != nil {
 			return err
 		}
 		d.workers[id] = process
 	}
 	return nil
-}
-
-// replaceFile writes a file in one step, since a worker must never read a part of the discovery list.
-func replaceFile(path, text string) error {
-	if err := os.WriteFile(path+".new", []byte(text), 0o600); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
-}
-
-// pass hands a report from a worker's goroutine to awaitEvenShares.
-func (d *director) pass(worker uint64, r report) {
-	r.worker = worker
-	select {
-	case d.reports <- r:
-	case <-d.closed:
-	}
 }
 
 // kill leaves the worker in the discovery list, as if its machine had died.
@@ -110,34 +95,36 @@ func (d *director) kill(id uint64) {
 }
 
 func (d *director) close() {
-	close(d.closed)
 	for id := range d.workers {
 		d.kill(id)
 	}
 }
 
-// awaitEvenShares prints each move until the workers have even shares of the tenants, and then prints the shares.
-func (d *director) awaitEvenShares(ctx context.Context) error {
-	ctx, watchdog := crew.Watch(ctx)
-	defer watchdog.Stop()
+// await prints each move until all tenants run, and the hot tenant's worker runs at most so many. It then prints the shares,
+// and a routed request.
+func (d *director) await(ctx context.Context, most int) error {
+	ctx, cancel := context.WithTimeout(ctx, stepLimit)
+	defer cancel()
 	ids := slices.Sorted(maps.Keys(d.workers))
-	for !d.history.even(ids) {
+	for !d.history.allRun(ids) || len(d.history.share(d.history.owner(hotTenant))) > most {
+		var err error
 		select {
 		case r := <-d.reports:
-			if err := d.hear(r); err != nil {
-				return err
-			}
+			err = d.hear(r)
+		case <-d.traffic:
+			err = d.sendRound()
 		case <-ctx.Done():
-			return fmt.Errorf("waiting for even shares: %w", context.Cause(ctx))
+			err = fmt.Errorf("waiting for the tenants: %w", ctx.Err())
+		}
+		if err != nil {
+			return err
 		}
 	}
-	d.tell("The shares are even:")
 	for _, id := range ids {
 		share := d.history.share(id)
 		d.explain("worker %d runs %d: %s", id, len(share), strings.Join(share, " "))
 	}
-	fmt.Fprintln(d.out)
-	return nil
+	return d.showRequest(ids)
 }
 
 func (d *director) hear(r report) error {
@@ -147,9 +134,8 @@ func (d *director) hear(r report) error {
 	case r.exit != "":
 		d.history.stopAll(r.worker, r.Time)
 	case r.Msg == msgStarts:
-		if before := d.history[r.Tenant]; len(before) > 0 {
-			last := before[len(before)-1]
-			d.tell("%-5s moves from worker %d to worker %d", r.Tenant, last.worker, r.worker)
+		if len(d.history[r.Tenant]) > 0 {
+			d.tell("%-5s moves from worker %d to worker %d", r.Tenant, d.history.owner(r.Tenant), r.worker)
 		}
 		d.history.start(r)
 	case r.Msg == msgStops:

@@ -49,18 +49,17 @@ func (h history) share(worker uint64) (share []string) {
 	return share
 }
 
-// even reports whether each tenant runs on just one of the workers, and their shares differ by at most one.
-func (h history) even(workers []uint64) bool {
+// owner returns the worker on which a tenant has started last.
+func (h history) owner(tenant string) uint64 { return h[tenant][len(h[tenant])-1].worker }
+
+// allRun reports whether each tenant runs on just one of the workers.
+func (h history) allRun(workers []uint64) bool {
 	var running []string
-	var sizes []int
 	for _, worker := range workers {
-		share := h.share(worker)
-		running = append(running, share...)
-		sizes = append(sizes, len(share))
+		running = append(running, h.share(worker)...)
 	}
 	slices.Sort(running)
-	eachOnce := slices.Equal(running, slices.Sorted(slices.Values(tenants)))
-	return eachOnce && slices.Max(sizes)-slices.Min(sizes) <= 1
+	return slices.Equal(running, slices.Sorted(slices.Values(tenants)))
 }
 
 // audit returns the violations: terms of a tenant that overlap, and tokens that do not grow.

@@ -1,11 +1,11 @@
-// Command spread runs twelve tenants in three processes. It then adds a fourth process, kills the first, and prints each
-// tenant that moves. It takes about a minute, since it keeps the library's default timeouts. It ends with status 0 only
-// if each step ended with even shares, and no tenant ran in two processes at once.
+// Command spread runs twelve tenants in three processes, which route each request to its tenant. One tenant gets busy, so
+// others make room for it. Then its process is killed. The command takes about a minute, since it keeps the library's default
+// timeouts. It ends with status 0 only if each request was handled, and no tenant ran in two processes at once.
 //
 //	go run ./examples/spread
 //
-// Where to read: tenants.go is what an application does with the library, which is one call, election.Spread. worker.go
-// opens the node, director.go starts and kills the processes, and history.go checks what they have logged.
+// Where to read: tenants.go is what an application does with the library. worker.go opens the node, director.go starts and
+// kills the processes, requests.go sends them events, and history.go checks what they have logged.
 package main
 
 import (
@@ -17,6 +17,7 @@ import (
 	"os/signal"
 	"runtime"
 	"syscall"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/testing/crew"
 )
@@ -68,23 +69,23 @@ func demonstrate(out io.Writer) error {
 	if err := d.start(1, 2, 3); err != nil {
 		return err
 	}
-	if err := d.awaitEvenShares(ctx); err != nil {
+	if err := d.await(ctx, len(tenants)); err != nil {
 		return err
 	}
 
-	d.tell("START worker 4.")
-	d.explain("A new process waits 30 s before it takes running tenants, so that one in a crash loop takes none.")
-	if err := d.start(4); err != nil {
+	d.tell("SEND events of all tenants to worker 1. %s gets %d times as many as each other tenant.", hotTenant, hotFactor)
+	d.explain("The workers measure the loads, and move tenants once an imbalance has lasted for 25 s.")
+	d.traffic = time.Tick(200 * time.Millisecond)
+	if err := d.await(ctx, 2); err != nil { // the loads are then 6, 5 and 5
 		return err
 	}
-	if err := d.awaitEvenShares(ctx); err != nil {
-		return err
-	}
+	d.traffic = nil
 
-	d.tell("KILL worker 1 (SIGKILL).")
-	d.explain("Its tenants move when its locks expire, within about 10 s. The other tenants keep running.")
-	d.kill(1)
-	if err := d.awaitEvenShares(ctx); err != nil {
+	owner := d.history.owner(hotTenant)
+	d.tell("KILL worker %d (SIGKILL).", owner)
+	d.explain("Its tenants move when its locks expire, within about 10 s.")
+	d.kill(owner)
+	if err := d.await(ctx, len(tenants)); err != nil {
 		return err
 	}
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -19,21 +20,24 @@ func TestMain(m *testing.M) {
 }
 
 // The workers have the default timeouts and mostly wait, so this test may run beside others.
-func TestOnlyOneShareMoves(t *testing.T) {
+func TestRequestsFollowTheHotTenant(t *testing.T) {
 	if testing.Short() {
-		t.Skip("waits for 30 s until a new process takes its share")
+		t.Skip("waits for 25 s until the tenants make room")
 	}
 	t.Parallel()
 	output := exampletest.Run(t)
 
-	_, rest, _ := strings.Cut(output, "START worker 4")
-	join, kill, _ := strings.Cut(rest, "KILL worker 1")
-	require.Equal(t, 3, strings.Count(join, "moves from"))
-	require.Equal(t, 3, strings.Count(join, "to worker 4"))
-	require.Equal(t, 4, strings.Count(join, "runs 3:"))
-	require.Equal(t, 3, strings.Count(kill, "moves from"))
-	require.Equal(t, 3, strings.Count(kill, "moves from worker 1"))
-	require.Equal(t, 3, strings.Count(kill, "runs 4:"))
+	shown := regexp.MustCompile(`worker (\d) runs .*oak.*\n(?:.* runs .*\n)*.*POST /events/oak to worker (\d): handled by worker (\d)`).FindAllStringSubmatch(output, -1)
+	require.Len(t, shown, 3)
+	for _, workers := range shown {
+		owner, receiver, handler := workers[1], workers[2], workers[3]
+		require.Equal(t, owner, handler)
+		require.NotEqual(t, owner, receiver)
+	}
+	_, rest, _ := strings.Cut(output, "SEND events")
+	hot, kill, _ := strings.Cut(rest, "KILL worker")
+	require.NotRegexp(t, `oak +moves`, hot)
+	require.Regexp(t, `runs [12]: .*oak`, hot)
 	require.Contains(t, kill, "The check HOLDS")
 }
 
@@ -69,25 +73,5 @@ func TestAudit(t *testing.T) {
 				require.EqualError(t, h.audit(), c.want)
 			}
 		})
-	}
-}
-
-func TestEven(t *testing.T) {
-	for name, c := range map[string]struct {
-		first, second []string
-		want          bool
-	}{
-		"halves":                     {tenants[:6], tenants[6:], true},
-		"a difference of two":        {tenants[:5], tenants[5:], false},
-		"one tenant runs nowhere":    {tenants[:5], tenants[6:], false},
-		"one nowhere, and one twice": {tenants[1:7], tenants[6:], false},
-	} {
-		h := make(history)
-		for worker, share := range map[uint64][]string{1: c.first, 2: c.second} {
-			for _, tenant := range share {
-				h.start(report{Tenant: tenant, worker: worker})
-			}
-		}
-		require.Equal(t, c.want, h.even([]uint64{1, 2}), name)
 	}
 }

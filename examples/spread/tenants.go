@@ -2,17 +2,38 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
+	"net/http"
+	"time"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/app"
 	"github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/election/router"
 )
 
 // This file is the part to copy. Every process runs it.
 
-// runTenants runs this process's share of the tenants, until ctx ends.
-func runTenants(ctx context.Context, node *quorumlock.Node) error {
-	return election.Spread(ctx, node, "tenant/", listTenants, serveTenant)
+// serve runs this process's share of the tenants until ctx ends, and accepts the events of all tenants at an HTTP address.
+func serve(ctx context.Context, node *quorumlock.Node, name, address string) error {
+	routes, err := router.New(node, address)
+	if err != nil {
+		return err
+	}
+	events := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // runs in the process that runs the tenant
+		term := router.Term(r.Context())
+		term.Progress(1) // the spread balances the processes by these reports
+		fmt.Fprintf(w, "handled by %s with token %d", name, term.Token())
+	})
+	tenantOf := func(r *http.Request) string { return r.PathValue("tenant") }
+	mux := http.NewServeMux()
+	mux.Handle("POST /events/{tenant}", routes.ByKey("tenant/", tenantOf, events))
+
+	server := &http.Server{Addr: address, Handler: mux, ReadHeaderTimeout: 10 * time.Second}
+	return app.Serve(ctx, node, server, func(ctx context.Context) error {
+		return election.Spread(ctx, node, "tenant/", listTenants, serveTenant)
+	})
 }
 
 // listTenants is called every 10 s. An application would ask its database.

@@ -7,22 +7,15 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"strings"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/app"
 )
 
 // A config is all that a worker needs to know.
 type config struct {
-	Address, Dir string
-	ListFile     string // has the addresses of all workers
-}
-
-// discover reads the addresses from a file. In Kubernetes, quorumlock.DNS takes its place.
-func (c config) discover(context.Context) ([]string, error) {
-	list, err := os.ReadFile(c.ListFile)
-	return strings.Fields(string(list)), err
+	Name, Dir     string
+	Address, HTTP string
+	All           []string // the Address of each worker
 }
 
 func workerMain() int {
@@ -47,7 +40,7 @@ func work() error {
 	slog.SetDefault(slog.New(slog.NewJSONHandler(os.Stdout, nil))) // the director reads this log
 
 	node, err := quorumlock.Open(quorumlock.Options{
-		Discover: c.discover,
+		Discover: func(context.Context) ([]string, error) { return c.All, nil }, // in Kubernetes: quorumlock.DNS
 		Address:  c.Address,
 		Dir:      c.Dir,
 		Logger:   slog.New(slog.NewTextHandler(os.Stderr, nil)),
@@ -55,5 +48,5 @@ func work() error {
 	if err != nil {
 		return err
 	}
-	return app.Serve(ctx, node, nil, func(ctx context.Context) error { return runTenants(ctx, node) })
+	return serve(ctx, node, c.Name, c.HTTP)
 }
