@@ -140,7 +140,7 @@ func (l *termLoop) call(t *Term, returned chan<- struct{}) (termErr, err error) 
 	}
 	l.log.Log(t.ctx, l.routineLevel(), "term began", "token", t.Token())
 	defer door.Core(t.node).TrackFunction(t.hold, l.config.grace)()
-	l.gate.Open(t, t.defaultValue)
+	l.gate.Open(t.ctx, t, t.defaultValue)
 	defer l.gate.Close(func() { t.endWithoutRelease(ErrResigned) })
 	if l.config.noRetry {
 		err = harmless(l.lead(t))

@@ -22,7 +22,8 @@ type requestBody struct {
 	isTouched  bool
 	isComplete bool
 	count      int64
-	copied     []byte // has all bytes so far, unless they exceed maxCopy
+	copied     []*buffer // has all bytes so far, unless they exceed maxCopy
+	isClosed   bool
 }
 
 func newRequestBody(r *http.Request) *requestBody {
@@ -44,24 +45,45 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	n, err := b.source.Read(p)
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if max(b.count+int64(n), b.length) <= maxCopy && !b.isClosed {
+		b.keep(p[:n])
+	} else {
+		b.dropCopy()
+	}
 	b.count += int64(n)
 	b.isComplete = err == io.EOF || b.length > 0 && b.count == b.length
-	if max(b.count, b.length) <= maxCopy {
-		b.copied = append(b.copied, p[:n]...)
-	} else {
-		b.copied = nil
-	}
 	return n, err
+}
+
+// keep adds bytes to the copy. The copy is rarely needed, so it should cost no allocation.
+func (b *requestBody) keep(p []byte) {
+	for offset := int(b.count) % len(buffer{}); len(p) > 0; offset = 0 {
+		if offset == 0 {
+			b.copied = append(b.copied, (*buffer)(buffers.Get()))
+		}
+		p = p[copy(b.copied[len(b.copied)-1][offset:], p):]
+	}
+}
+
+func (b *requestBody) dropCopy() {
+	for _, chunk := range b.copied {
+		buffers.Put(chunk[:])
+	}
+	b.copied = nil
 }
 
 // reader returns the whole body. It must be called only while canSendAgain.
 func (b *requestBody) reader() (r io.Reader, isCopy bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.isTouched {
-		return bytes.NewReader(b.copied), true
+	if !b.isTouched {
+		return b, false
 	}
-	return b, false
+	var whole []byte // the transport may read it after the chunks have gone back to the pool
+	for _, chunk := range b.copied {
+		whole = append(whole, chunk[:]...)
+	}
+	return bytes.NewReader(whole[:b.count]), true
 }
 
 // restore returns r with its whole body. It must be called only while canSendAgain.
@@ -85,11 +107,15 @@ func (b *requestBody) isPartlyRead() bool {
 	return b.isTouched && !b.isComplete
 }
 
-// close keeps the transport from reading after the handler has returned, which net/http forbids.
+// close frees the copy. It also keeps the transport from reading after the handler has returned, which net/http forbids.
 func (b *requestBody) close() {
 	if b.isPartlyRead() {
 		_ = b.source.Close()
 	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.isClosed = true
+	b.dropCopy()
 }
 
 // A heldBody is the body of one attempt. It yields nothing, not even its end, until the receiver has asked for it.

@@ -239,6 +239,33 @@ func TestDroppedRequestIsRepeated(t *testing.T) {
 	}
 }
 
+func TestRefusedBodyIsSentAgainUnlessItIsTooLarge(t *testing.T) {
+	for _, size := range []int{1, 100_000, 1 << 20, 1<<20 + 1} {
+		t.Run(strconv.Itoa(size), func(t *testing.T) {
+			withSite(t, func(t *testing.T, s *site) {
+				s.middleware = readsBody
+				lead := s.lead
+				s.lead = func(ctx context.Context, name string, term *election.Term) error {
+					defer time.Sleep(time.Second) // meanwhile the pod has the lock, and refuses requests
+					return lead(ctx, name, term)
+				}
+				s.start()
+				owner, other := s.ownerOf("exporter")
+				s.pod(owner).cancel()
+				body := make([]byte, size)
+				_, _ = rand.NewChaCha8([32]byte{}).Read(body)
+				got := s.post(other, "/exporter", string(body))
+				if size > 1<<20 {
+					require.Equal(t, http.StatusServiceUnavailable, got.status)
+					return
+				}
+				require.Equal(t, http.StatusOK, got.status)
+				require.True(t, strings.HasSuffix(got.body, ": "+string(body)))
+			})
+		})
+	}
+}
+
 func TestHandledRequestIsNeverRepeated(t *testing.T) {
 	for name, c := range map[string]struct {
 		respond http.HandlerFunc

@@ -185,7 +185,7 @@ func (a *attempt) RoundTrip(out *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// buffers saves the proxy a large allocation for each response.
+// buffers saves a large allocation for each response, and for each copy of a body.
 var buffers = new(bufferPool)
 
 type buffer [32 << 10]byte

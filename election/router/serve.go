@@ -15,10 +15,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/routing"
 )
 
-// lastWordsTimeout is how long a handler can still use its connection after the term has ended. Without a limit, a slow
-// client could keep the handler from returning, and so keep the lock from moving.
-const lastWordsTimeout = time.Second
-
 // hiddenHeaders are kept from the handler. Its token comes only from the term.
 var hiddenHeaders = []string{forwardedHeader, "Expect", httpfence.TokenHeader, httpfence.ResourceHeader}
 
@@ -34,16 +30,22 @@ func Term(ctx context.Context) *election.Term {
 // serveInTerm passes a request to next if the gate admits it. It reports whether it has answered the request.
 func serveInTerm(w http.ResponseWriter, r *http.Request, gate *routing.Gate, next http.Handler) bool {
 	isUpgrade := len(r.Header["Upgrade"]) > 0
-	isStream := isUpgrade || strings.HasPrefix(r.Header.Get("Accept"), "text/event-stream")
-	term, isAdmitted := gate.Enter(isStream).(*election.Term)
-	if !isAdmitted {
+	var wasCut bool
+	request := &routing.Request{
+		IsStream: isUpgrade || strings.HasPrefix(r.Header.Get("Accept"), "text/event-stream"),
+		Cut:      func() { wasCut = cut(w) },
+	}
+	admitted, ctx := gate.Enter(r.Context(), request)
+	if admitted == nil {
 		return false
 	}
-	defer gate.Leave(isStream)
-	ctx, cancel := term.Context(r.Context())
-	defer cancel()
-	defer cutAfterTerm(ctx, w, term)()
+	defer func() {
+		if gate.Leave(request); wasCut {
+			panic(http.ErrAbortHandler) // the server must not use the connection for another request
+		}
+	}()
 
+	term := admitted.(*election.Term)
 	in := r.WithContext(httpfence.NewContext(context.WithValue(ctx, termKey{}, term), term.Name(), term.Token()))
 	if isForwarded(r) || len(r.Header["Expect"]) > 0 {
 		err := awaitBody(in)
@@ -66,37 +68,20 @@ func serveInTerm(w http.ResponseWriter, r *http.Request, gate *routing.Gate, nex
 		}
 	}
 	if isUpgrade {
-		w = &upgrader{ResponseWriter: w, term: term}
+		next.ServeHTTP(&upgrader{ResponseWriter: w, term: term}, in)
+	} else {
+		next.ServeHTTP(w, in)
 	}
-	next.ServeHTTP(w, in)
 	return true
 }
 
-// cutAfterTerm makes the reads and writes of a handler fail once it has outlasted its term by lastWordsTimeout. ctx must end
-// with the term. The handler's goroutine must call finish when it returns.
-func cutAfterTerm(ctx context.Context, w http.ResponseWriter, term *election.Term) (finish func()) {
-	returned := make(chan struct{})
-	wasCut := make(chan bool, 1)
-	stop := context.AfterFunc(ctx, func() {
-		defer close(wasCut)
-		if outlasts(term, returned) {
-			conn := http.NewResponseController(w)
-			_ = conn.SetReadDeadline(time.Now()) // if the writer has no deadlines, the term reports a stuck function
-			wasCut <- conn.SetWriteDeadline(time.Now()) == nil
-		}
-	})
-	return func() {
-		if stop() {
-			return
-		}
-		close(returned)
-		if <-wasCut {
-			panic(http.ErrAbortHandler) // the server must not use the connection for another request
-		}
-	}
+// cut makes the reads and writes of a handler fail, and reports whether it could. If not, the term reports a stuck function.
+func cut(w http.ResponseWriter) bool {
+	conn := http.NewResponseController(w)
+	return conn.SetReadDeadline(time.Now()) == nil && conn.SetWriteDeadline(time.Now()) == nil
 }
 
-// outlasts waits until lastWordsTimeout after the term's end. It reports false as soon as finished is closed.
+// outlasts waits until routing.LastWordsTimeout after the term's end. It reports false as soon as finished is closed.
 func outlasts(term *election.Term, finished <-chan struct{}) bool {
 	select {
 	case <-term.Done():
@@ -104,7 +89,7 @@ func outlasts(term *election.Term, finished <-chan struct{}) bool {
 		return false
 	}
 	select {
-	case <-time.After(lastWordsTimeout):
+	case <-time.After(routing.LastWordsTimeout):
 		return true
 	case <-finished:
 		return false

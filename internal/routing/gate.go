@@ -4,12 +4,17 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/holdctx"
 )
 
 const (
 	// DrainTimeout is how long a term that is about to end waits for its requests. It leaves two of the 10 s that app.Serve
 	// gives its jobs: one to find a receiver, and one for the handlers to return.
 	DrainTimeout = 8 * time.Second
+	// LastWordsTimeout is how long a handler can still use its connection after the term has ended. Without a limit, a slow
+	// client could keep the handler from returning, and so keep the lock from moving.
+	LastWordsTimeout = time.Second
 	// publishRetryDelay is the wait after the cluster has not taken a term's address.
 	publishRetryDelay = time.Second
 )
@@ -27,16 +32,29 @@ type Gate struct {
 	table *Table
 	name  string
 
-	mu   sync.Mutex
-	term Term // nil between two terms
+	mu      sync.Mutex
+	term    Term // nil between two terms
+	termCtx context.Context
 	// published is the value of the term's lock. It is "" if the program has chosen the value, which then stays.
 	published string
 	backoff   Backoff
 
-	handlers          sync.WaitGroup // of all admitted requests
-	requests, streams int            // these requests, by kind
-	isDraining        bool
-	onDrained         func() // set while a drain waits for requests
+	admitted   map[*Request]struct{} // nil until the term's first request
+	handlers   sync.WaitGroup        // of these requests
+	finite     int                   // counts those that are no streams
+	isDraining bool
+	onDrained  func() // set while a drain waits for requests
+}
+
+// A Request is what a gate knows of a request.
+type Request struct {
+	// IsStream says that the request would never finish by itself.
+	IsStream bool
+	// Cut makes the handler's reads and writes fail. It must not block. The gate calls it if the handler outlasts its term by
+	// LastWordsTimeout, and never after Leave.
+	Cut func()
+
+	cancel context.CancelCauseFunc
 }
 
 // A Backoff is the pause of an election whose function has failed. The zero value means that there is none.
@@ -56,10 +74,12 @@ func (t *Table) NewGate(name string) *Gate {
 // Remove removes a closed gate from its table.
 func (g *Gate) Remove() { g.table.removeGate(g) }
 
-// Open admits requests for a term. published is the value of the term's lock, or "" if the gate must not change it.
-func (g *Gate) Open(term Term, published string) {
+// Open admits requests for a term, whose context is termCtx. published is the value of the term's lock, or "" if
+// the gate must not change it.
+func (g *Gate) Open(termCtx context.Context, term Term, published string) {
 	g.mu.Lock()
-	g.term = term
+	g.term, g.termCtx = term, termCtx
+	g.admitted = nil
 	g.published = published
 	g.mu.Unlock()
 	g.table.setGate(g, true /* mayReplace */)
@@ -90,8 +110,8 @@ func (g *Gate) publishAddress() {
 // Close admits no further request for the term. If handlers are still running, it calls endTerm and waits for them.
 func (g *Gate) Close(endTerm func()) {
 	g.mu.Lock()
-	g.term = nil
-	isInUse := g.requests+g.streams > 0
+	g.term, g.termCtx = nil, nil
+	isInUse := len(g.admitted) > 0
 	g.mu.Unlock()
 	if isInUse {
 		endTerm()
@@ -99,36 +119,59 @@ func (g *Gate) Close(endTerm func()) {
 	g.handlers.Wait()
 }
 
-// Enter admits a request, and returns the term in which it may be handled. The caller must then call Leave. Enter returns nil
-// if there is no such term.
-func (g *Gate) Enter(isStream bool) Term {
+// Enter admits a request. It returns the term in which the request may be handled, and a child of parent that ends with that
+// term. The caller must then call Leave. Enter returns nil if there is no such term.
+func (g *Gate) Enter(parent context.Context, r *Request) (Term, context.Context) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.term == nil || g.isDraining || g.term.Err() != nil {
-		return nil
+		return nil, nil
 	}
+	if g.admitted == nil {
+		// One callback serves all requests of the term. Term.Context would take three times as long for each.
+		admitted, term := make(map[*Request]struct{}), g.term
+		context.AfterFunc(g.termCtx, func() { g.endRequests(admitted, term.Err()) })
+		g.admitted = admitted
+	}
+	var ctx context.Context
+	ctx, r.cancel = holdctx.WithPartOf(parent, g.term, g.termCtx)
+	g.admitted[r] = struct{}{}
 	g.handlers.Add(1)
-	*g.counterOf(isStream)++
-	return g.term
+	if !r.IsStream {
+		g.finite++
+	}
+	return g.term, ctx
+}
+
+// endRequests cancels the requests of a term that has ended, and later cuts off those that are left.
+func (g *Gate) endRequests(admitted map[*Request]struct{}, cause error) {
+	forEach := func(do func(*Request)) (count int) {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		for r := range admitted {
+			do(r)
+		}
+		return len(admitted)
+	}
+	if forEach(func(r *Request) { r.cancel(cause) }) > 0 {
+		time.AfterFunc(LastWordsTimeout, func() { forEach(func(r *Request) { r.Cut() }) })
+	}
 }
 
 // Leave says that the handler of a request has returned.
-func (g *Gate) Leave(isStream bool) {
+func (g *Gate) Leave(r *Request) {
 	defer g.handlers.Done()
+	r.cancel(context.Canceled)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	*g.counterOf(isStream)--
-	if g.requests == 0 && g.onDrained != nil {
+	delete(g.admitted, r)
+	if !r.IsStream {
+		g.finite--
+	}
+	if g.finite == 0 && g.onDrained != nil {
 		g.onDrained()
 		g.onDrained = nil
 	}
-}
-
-func (g *Gate) counterOf(isStream bool) *int {
-	if isStream {
-		return &g.streams
-	}
-	return &g.requests
 }
 
 // Drain admits no request ever again. It calls end once the admitted requests have finished, or after DrainTimeout. It does
@@ -138,7 +181,7 @@ func (g *Gate) Drain(end func()) {
 	defer g.mu.Unlock()
 	g.isDraining = true
 	switch {
-	case g.requests == 0:
+	case g.finite == 0:
 		end()
 	case g.onDrained == nil:
 		timeout := time.AfterFunc(DrainTimeout, end)

@@ -80,6 +80,7 @@ var mayImport = map[string][]string{
 	"internal/spread":    {"locktype", "queue", "sessions", "fencing", "internal/state/wire", "internal/pkg/backoff", "internal/pkg/check", "internal/pkg/errs", "internal/pkg/shard"},
 	"internal/jobs/cron": {"internal/state/cronmark", "locktype", "internal/state/wire", "internal/pkg/check", "internal/pkg/limits"},
 	"internal/jobs":      {"internal/state/cronmark", "locktype", "internal/jobs/cron", "internal/node", "internal/pkg/...", "internal/protocol", "internal/session", "internal/state/wire"},
+	"internal/routing":   {"internal/holdctx"},
 	"internal/elections": {"locktype", "internal/pkg/check", "internal/pkg/namedstats"},
 
 	// The whole node.

@@ -70,6 +70,9 @@ var impureTime = []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep"
 var maySleep = map[string]string{
 	"election/spread_faults_test.go":              "it runs in bubbles of testing/synctest",
 	"election/spread_lists_test.go":               "it runs in bubbles of testing/synctest",
+	"election/router/faults_test.go":              "it runs in bubbles of testing/synctest",
+	"election/router/router_test.go":              "it runs in bubbles of testing/synctest",
+	"election/router/site_test.go":                "it runs in bubbles of testing/synctest",
 	"election/spread_load_test.go":                "it runs in bubbles of testing/synctest",
 	"election/spread_placement_test.go":           "it runs in bubbles of testing/synctest",
 	"election/spread_pods_test.go":                "it runs in bubbles of testing/synctest",
