@@ -235,6 +235,23 @@ func TestLoadsAreBalancedWithinThreeMinutesOfEachChange(t *testing.T) {
 	})
 }
 
+func TestLoadsAreBalancedWithinThreeMinutesOfASmallChange(t *testing.T) {
+	forEachSeed(t, 4, 96, 1, func(w *loadWorld) {
+		w.draw = func(_ string, average float64) float64 { return average * (0.9 + 0.2*w.dice.Float64()) }
+		w.run(6 * time.Minute)
+		for _, m := range w.members {
+			for _, key := range w.keysOf(m) {
+				w.rates[key] *= 1.3 + 0.6*w.dice.Float64()
+			}
+			w.run(3 * time.Minute)
+			w.requireBalance()
+			w.drawRates(96, 1)
+			w.run(3 * time.Minute)
+			w.requireBalance()
+		}
+	})
+}
+
 func TestKeysRestWhileTheirLoadsVary(t *testing.T) {
 	for _, period := range []time.Duration{SampleInterval, time.Minute} {
 		t.Run(fmt.Sprint("every ", period), func(t *testing.T) {
@@ -343,7 +360,8 @@ func TestMeter(t *testing.T) {
 	require.Zero(t, play(0, false, times(100, 0)))
 	require.EqualValues(t, 7, play(7, false), "a load travels with its key")
 	require.EqualValues(t, 5, play(0, false, times(1, 50)))
-	require.EqualValues(t, 50, play(0, false, times(100, 50), times(recentIntervals, 500)), "a key gets busy")
+	require.EqualValues(t, 50, play(0, false, times(100, 50), times(2*recentIntervals, 500)), "a key gets busy")
+	require.InDelta(t, 8, play(0, false, times(100, 50), times(12, 80)), 0.5, "a steady load changes a little")
 	require.EqualValues(t, 50, play(0, false, times(1, 1), times(1000, 0), times(recentIntervals, 500, 500)), "an idle key gets busy")
 	require.Zero(t, play(50, false, times(fadeIntervals+2, 0)), "a key gets idle")
 	require.InDelta(t, 10, play(0, false, times(5, slices.Concat(times(6, 70), times(6, 130))...)), 1, "a load varies")

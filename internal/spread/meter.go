@@ -9,11 +9,14 @@ import (
 const (
 	// A Meter averages up to maxIntervals, so that a load which varies seems steady.
 	maxIntervals = 30
-	// If the last recentIntervals show another load, it forgets the earlier ones. The two loads must differ by the factor
-	// minChange, and by minDeviations standard deviations.
-	recentIntervals = 6
-	minChange       = 2
-	minDeviations   = 4
+	// If the last recentIntervals show another load, it forgets the earlier ones. The two loads must differ by minDeviations
+	// standard deviations of an interval, and by the factor minChange.
+	recentIntervals = 3
+	minDeviations   = 3
+	minChange       = 1.15
+	// Fewer than provenIntervals do not show how much a load varies. It must then change by the factor minEarlyChange.
+	provenIntervals = 12
+	minEarlyChange  = 2
 	// The load of a silent key fades to zero over fadeIntervals of the usual length.
 	fadeIntervals = 6
 )
@@ -40,7 +43,7 @@ func NewMeter(load float64, now time.Time) *Meter {
 	m := &Meter{Load: load, openedAt: now}
 	if load > 0 {
 		hours := min(max(1/load, SampleInterval.Hours()), maxMeterInterval.Hours()) // the key needs that long for one unit
-		m.intervals = slices.Repeat(intervals{{units: float32(load * hours), hours: float32(hours)}}, 2*recentIntervals)
+		m.intervals = slices.Repeat(intervals{{units: float32(load * hours), hours: float32(hours)}}, provenIntervals)
 	}
 	return m
 }
@@ -108,6 +111,10 @@ func (all intervals) differFrom(earlier intervals) bool {
 	units, hours := all.sum()
 	earlierUnits, earlierHours := earlier.sum()
 	expected := hours * earlierUnits / earlierHours
-	return max(units, expected) > minChange*min(units, expected) &&
-		math.Abs(units-expected) > minDeviations*earlier.deviation()*math.Sqrt(float64(len(all)))
+	factor := minChange
+	if len(earlier) < provenIntervals {
+		factor = minEarlyChange
+	}
+	return max(units, expected) > factor*min(units, expected) &&
+		math.Abs(units-expected) > minDeviations*earlier.deviation()*float64(len(all))
 }
