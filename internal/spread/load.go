@@ -16,7 +16,7 @@ const (
 	// maxHeaviest is the number of keys whose load a member publishes one by one. They leave room for the rest of a Report.
 	maxHeaviest = 24
 	// A member publishes a new Load once the last one is off by more than this part of its total.
-	loadPrecision = 0.03
+	loadPrecision = 0.02
 )
 
 // A Load is the part of a Report that gives the loads of the member's keys.

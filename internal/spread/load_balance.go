@@ -8,7 +8,7 @@ import (
 // The bounds of a member's load. The gaps between them keep the keys at rest while their loads vary.
 const (
 	// A member is overloaded above this multiple of the lowest possible maximum, and underloaded below this part of an even load.
-	overloadAbove  = 1.15
+	overloadAbove  = 1.12
 	underloadBelow = 0.5
 	// Moves aim for loads between these multiples.
 	aimBelow = 0.9

@@ -202,11 +202,10 @@ func (w *loadWorld) requireBalance() {
 }
 
 // requireRest checks that fewer than one key in a hundred moves in a minute.
-func (w *loadWorld) requireRest() {
+func (w *loadWorld) requireRest(minutes int) {
 	w.t.Helper()
-	const minutes = 10
 	w.takeMoves()
-	w.run(minutes * time.Minute)
+	w.run(time.Duration(minutes) * time.Minute)
 	require.Less(w.t, 100*w.takeMoves(), minutes*len(w.keys))
 }
 
@@ -253,19 +252,26 @@ func TestLoadsAreBalancedWithinThreeMinutesOfASmallChange(t *testing.T) {
 }
 
 func TestKeysRestWhileTheirLoadsVary(t *testing.T) {
-	for _, period := range []time.Duration{SampleInterval, time.Minute} {
-		t.Run(fmt.Sprint("every ", period), func(t *testing.T) {
-			forEachShape(t, func(w *loadWorld) {
-				factors := map[string]float64{}
-				w.draw = func(key string, average float64) float64 {
-					if factors[key] == 0 || w.now.Truncate(period).Equal(w.now) {
-						factors[key] = 0.7 + 0.6*w.dice.Float64()
-					}
-					return average * factors[key]
+	forEachShape(t, func(w *loadWorld) {
+		w.draw = func(_ string, average float64) float64 { return average * (0.7 + 0.6*w.dice.Float64()) }
+		w.run(3 * time.Minute)
+		w.requireRest(10)
+	})
+}
+
+// Such a variation sometimes looks like a lasting change, so several keys can move in a single minute.
+func TestFewKeysMoveWhileTheirLoadsVarySlowly(t *testing.T) {
+	for _, members := range []int{3, 6} {
+		forEachSeed(t, members, 300, 1, func(w *loadWorld) {
+			factors := map[string]float64{}
+			w.draw = func(key string, average float64) float64 {
+				if factors[key] == 0 || w.now.Truncate(time.Minute).Equal(w.now) {
+					factors[key] = 0.7 + 0.6*w.dice.Float64()
 				}
-				w.run(3 * time.Minute)
-				w.requireRest()
-			})
+				return average * factors[key]
+			}
+			w.run(3 * time.Minute)
+			w.requireRest(60)
 		})
 	}
 }
@@ -282,7 +288,7 @@ func TestKeysWithRareEventsRest(t *testing.T) {
 						return events
 					}
 					w.run(10 * time.Minute)
-					w.requireRest()
+					w.requireRest(10)
 				})
 			}
 		})

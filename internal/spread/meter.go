@@ -12,7 +12,7 @@ const (
 	// If the last recentIntervals show another load, it forgets the earlier ones. The two loads must differ by minDeviations
 	// standard deviations of an interval, and by the factor minChange.
 	recentIntervals = 3
-	minDeviations   = 3
+	minDeviations   = 4
 	minChange       = 1.15
 	// Fewer than provenIntervals do not show how much a load varies. It must then change by the factor minEarlyChange.
 	provenIntervals = 12
