@@ -28,7 +28,7 @@ func (l *loadReport) update(local spread.Local, now time.Time) (load *spread.Loa
 	isSampleDue := !now.Before(l.sampleAt)
 	if local.State != spread.Stopping && (hasNewKeys || isSampleDue) {
 		if loads := l.keys.loads(isSampleDue, now); hasNewKeys || !l.current.Describes(loads) {
-			l.current = spread.NewLoad(loads)
+			l.current = l.current.Next(loads)
 			l.starts = starts
 		}
 	}

@@ -15,7 +15,8 @@ type assignment struct {
 // use. The groups are those of divide. The result has each member that was considered once, even if it gets no key.
 func (r *round) assign(keys []string, ceiling int, groups ...[]*holding) (all []assignment) {
 	groups = slices.DeleteFunc(groups, func(group []*holding) bool { return len(group) == 0 })
-	if r.hasLoads && len(groups) > 0 {
+	if r.hasLoads && len(groups) > 0 && len(keys) > 0 {
+		r.addLoads()
 		all, keys = r.assignByLoad(keys, ceiling, groups[0])
 		groups = slices.Concat(busyLast(groups[0]), groups[1:])
 	}
@@ -125,9 +126,10 @@ func (r *round) placeAbandonedKeys() {
 func (r *round) bequeath(m *holding, ceiling int) (inherited []assignment, rest []string) {
 	keys := r.movableKeys(m.member)
 	replacement := r.byID[m.replacement]
-	if !r.hasLoads || replacement == nil || !replacement.report.State.Accepts() {
+	if !r.hasLoads || len(keys) == 0 || replacement == nil || !replacement.report.State.Accepts() {
 		return nil, keys
 	}
+	r.addLoads()
 	slices.SortFunc(keys, func(a, b string) int { return cmp.Or(cmp.Compare(r.view.loads[b], r.view.loads[a]), cmp.Compare(a, b)) })
 	count := min(len(keys), max(ceiling-replacement.keys, 0))
 	for _, key := range keys[:count] {

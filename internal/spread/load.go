@@ -27,6 +27,9 @@ type Load struct {
 	Other float64 `json:"other,omitempty"`
 	// Noise is the standard error of the sum of all loads.
 	Noise float64 `json:"noise,omitempty"`
+	// IsUsed says that a key of this member has had a load at some time. So a pause in the work does not make the members even
+	// out their numbers of keys.
+	IsUsed bool `json:"used,omitempty"`
 }
 
 // A KeyLoad is the load of one key. Only the key's holder knows its Noise.
@@ -39,16 +42,16 @@ func heaviestFirst(a, b KeyLoad) int { return cmp.Compare(b.Load, a.Load) }
 
 func shortHash(key string) uint32 { return uint32(hashed(key).hash >> 32) }
 
-// NewLoad sums up the loads of all keys of a member. It reorders them.
-func NewLoad(keys []KeyLoad) *Load {
+// Next returns the Load that follows l, given the loads of all keys of the member. It reorders them.
+func (l *Load) Next(keys []KeyLoad) *Load {
 	slices.SortFunc(keys, heaviestFirst)
-	l := &Load{Heaviest: make(map[uint32]float64), Noise: totalNoise(keys)}
-	for len(keys) > 0 && keys[0].Load > 0 && len(l.Heaviest) < maxHeaviest {
-		l.Heaviest[shortHash(keys[0].Key)] = keys[0].Load
+	next := &Load{Heaviest: make(map[uint32]float64), Noise: totalNoise(keys), IsUsed: l.IsUsed || totalLoad(keys) > 0}
+	for len(keys) > 0 && keys[0].Load > 0 && len(next.Heaviest) < maxHeaviest {
+		next.Heaviest[shortHash(keys[0].Key)] = keys[0].Load
 		keys = keys[1:]
 	}
-	l.Other = math.Round(totalLoad(keys) / float64(max(len(keys), 1)))
-	return l
+	next.Other = math.Round(totalLoad(keys) / float64(max(len(keys), 1)))
+	return next
 }
 
 func totalLoad(keys []KeyLoad) (total float64) {

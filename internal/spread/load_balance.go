@@ -36,6 +36,8 @@ type draft struct {
 	holding
 	// movable has the keys that the member may give away, the heaviest first.
 	movable []*candidate
+	// faded counts the keys that have lost most of their load since they moved to this member.
+	faded int
 }
 
 type candidate struct {
@@ -80,9 +82,11 @@ func (b *loadBalance) isUnderloaded(m *draft) bool {
 
 func (b *loadBalance) hasTooManyKeys(m *draft) bool { return m.keys > b.ceiling }
 
-// hasTooFewKeys is for a member that could relieve the others of keys with little load.
+// hasTooFewKeys is for a member that could relieve the others of keys with little load. While all work pauses, a
+// member's few keys may be the heavy ones.
 func (b *loadBalance) hasTooFewKeys(m *draft) bool {
-	return 2*m.keys < b.evenKeys && m.load <= aimBelow*b.even
+	mayBePausing := b.even == 0 && m.keys > 0 && m.report.Load.IsUsed
+	return 2*m.keys < b.evenKeys && m.load <= aimBelow*b.even && !mayBePausing
 }
 
 // outliers returns the members for which keys should move.
@@ -124,6 +128,9 @@ func (b *loadBalance) findMoves(r *round, outliers []*draft) []move {
 // listCandidates ignores the list of this member, which another member may not have.
 func (m *draft) listCandidates(r *round) {
 	for key, l := range r.view.heldBy[m.member] {
+		if r.view.loads[key] < l.requestedLoad/2 {
+			m.faded++
+		}
 		if len(l.waiters) == 0 && r.historyOf(key).Deaths < suspectDeaths {
 			m.movable = append(m.movable, &candidate{
 				KeyLoad:  KeyLoad{Key: key, Load: r.view.loads[key]},
@@ -237,6 +244,9 @@ func (b *loadBalance) makeRoom(m *draft, c *candidate, donor *draft) bool {
 	}
 	lightest := m.lightest()
 	if lightest == nil || lightest.Load > c.Load/2 {
+		return false
+	}
+	if 4*m.faded >= m.keys { // the member is slow, or reports no progress, so the exchanges would never end
 		return false
 	}
 	if !b.isBelowCeiling(donor) {

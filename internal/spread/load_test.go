@@ -98,7 +98,7 @@ func (w *loadWorld) report(m *planned, hasNewKeys bool) {
 		loads = append(loads, KeyLoad{Key: key, Load: w.meters[key].Load, Noise: w.meters[key].Noise})
 	}
 	if report := w.reports[m]; hasNewKeys || !report.Load.Describes(loads) {
-		report.Load = NewLoad(loads)
+		report.Load = report.Load.Next(loads)
 		w.publish(m, report)
 	}
 }
@@ -295,6 +295,38 @@ func TestKeysWithRareEventsRest(t *testing.T) {
 	}
 }
 
+func TestKeysRestBesideAMemberThatMakesLittleProgress(t *testing.T) {
+	for _, speed := range []float64{0, 0.1} {
+		for _, members := range []int{3, 6} {
+			forEachSeed(t, members, 300, 0, func(w *loadWorld) {
+				w.draw = func(key string, average float64) float64 {
+					if w.view.Holds(w.members[0].Session, key) {
+						return speed * average
+					}
+					return average
+				}
+				w.run(10 * time.Minute)
+				w.takeMoves()
+				w.run(20 * time.Minute)
+				require.Zero(w.t, w.takeMoves())
+			})
+		}
+	}
+}
+
+func TestKeysRestWhileAllWorkPauses(t *testing.T) {
+	forEachSeed(t, 6, 300, 1, func(w *loadWorld) {
+		w.run(5 * time.Minute)
+		w.takeMoves()
+		rates := w.rates
+		w.rates = nil
+		w.run(5 * time.Minute)
+		w.rates = rates
+		w.run(5 * time.Minute)
+		require.Zero(w.t, w.takeMoves())
+	})
+}
+
 func TestKeyThatGetsBusyMovesAtMostOnce(t *testing.T) {
 	forEachShape(t, func(w *loadWorld) {
 		w.run(3 * time.Minute)
@@ -379,7 +411,7 @@ func TestMeter(t *testing.T) {
 
 // Members of all later releases must be able to read this text.
 func TestFormatOfALoad(t *testing.T) {
-	const text = `{"state":"established","keys":2,"load":{"heaviest":{"3015252951":3600},"other":2,"noise":5}}`
+	const text = `{"state":"established","keys":2,"load":{"heaviest":{"3015252951":3600},"other":2,"noise":5,"used":true}}`
 	report, ok := ParseReport(text)
 	require.True(t, ok)
 	require.EqualValues(t, 3600, report.Load.of("acme"))
@@ -395,7 +427,7 @@ func TestLargestLoadFitsIntoAReport(t *testing.T) {
 	names := slices.Repeat([]string{strings.Repeat("k", 200)}, MaxNamedKeys)
 	report := Report{
 		State: Established, Keys: MaxKeys, Failing: MaxKeys, FailingKeys: names, Leaderless: MaxKeys, LeaderlessKeys: names,
-		ListFailing: true, IsInCrashLoop: true, IsCrowded: true, Records: MaxKeys, Load: NewLoad(loads),
+		ListFailing: true, IsInCrashLoop: true, IsCrowded: true, Records: MaxKeys, Load: new(Load).Next(loads),
 	}
 	require.LessOrEqual(t, len(report.Encode()), wire.MaxValue)
 }

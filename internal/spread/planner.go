@@ -71,6 +71,7 @@ type Planner struct {
 	imbalanceSince time.Time // zero while there is no imbalance
 	// outlierSince has the members whose load or number of keys is out of bounds, while the keys have loads.
 	outlierSince map[sessions.ID]time.Time
+	weighedAt    time.Time // when outlierSince was last updated
 	ceiling      ceiling
 	probation    probation
 }
@@ -165,6 +166,11 @@ func (p *Planner) mayMoveKeys(r *round, since time.Time, patience time.Duration)
 
 // balanceLoads takes this member's part of the moves that even out the loads.
 func (p *Planner) balanceLoads(r *round, members []*holding) {
+	if !r.isDueElseReplan(p.weighedAt.Add(weighInterval)) {
+		return
+	}
+	p.weighedAt = r.now
+	r.addLoads()
 	balance := newLoadBalance(members)
 	outlierSince := make(map[sessions.ID]time.Time)
 	var due []*draft

@@ -21,8 +21,9 @@ type round struct {
 	newestFirst []*holding
 	byID        map[sessions.ID]*holding
 	// hasLoads says that the members balance their loads, and not their numbers of keys.
-	hasLoads bool
-	plan     Plan
+	hasLoads      bool
+	areLoadsAdded bool
+	plan          Plan
 }
 
 func newRound(view *View, local Local, now time.Time) *round {
@@ -51,17 +52,25 @@ func newRound(view *View, local Local, now time.Time) *round {
 	for key := range local.Claims {
 		r.countAsMoved(r.nextOwner(view.locks[key]), local.Session)
 	}
-	r.addLoads()
+	r.hasLoads = r.usesLoads()
 	return r
 }
 
-// addLoads adds the loads of the keys to the holdings. A member of a release that knows no loads would undo each move for
-// them, and would divide keys in another way. So beside such a member, all members count keys.
+// usesLoads reports whether the members balance their loads. A member of a release that knows no loads would undo each move
+// for them, and would divide keys in another way. So beside such a member, all members count keys.
+func (r *round) usesLoads() bool {
+	if slices.ContainsFunc(r.members, func(m *holding) bool { return m.report.Load == nil }) {
+		return false
+	}
+	return len(r.view.loads) > 0 || slices.ContainsFunc(r.members, func(m *holding) bool { return m.report.Load.IsUsed })
+}
+
+// addLoads adds the loads of the keys to the holdings, once. That takes time for each key, and most plans do not need it.
 func (r *round) addLoads() {
-	if len(r.view.loads) == 0 || slices.ContainsFunc(r.members, func(m *holding) bool { return m.report.Load == nil }) {
+	if r.areLoadsAdded {
 		return
 	}
-	r.hasLoads = true
+	r.areLoadsAdded = true
 	for key, load := range r.view.loads {
 		owner := r.nextOwner(r.view.locks[key])
 		if release, ok := r.view.released[key]; ok && r.now.Sub(release.at) < releasePatience {

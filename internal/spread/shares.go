@@ -19,7 +19,7 @@ type holding struct {
 	replacement sessions.ID
 
 	keys int
-	// load is the sum of keyLoads, which has the loads of the keys that have any. Both are unset unless the round has loads.
+	// load is the sum of keyLoads, which has the loads of the keys that have any. round.addLoads sets both.
 	load     float64
 	keyLoads []float64
 }

@@ -34,6 +34,8 @@ const (
 	maxMeterInterval = 10 * time.Minute
 	// loadPatience is imbalancePatience for loads. It ends between two samples, when all members have the same reports.
 	loadPatience = 25 * time.Second
+	// weighInterval is the shortest time between two searches for an imbalance, each of which visits all keys.
+	weighInterval = 2 * time.Second
 	// moveInterval is how long after a request for a running key no further key moves for its load.
 	moveInterval = 2 * time.Second
 	// For restAfterMove, a key that has moved for balance moves again only if no other key will do.

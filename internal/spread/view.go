@@ -62,8 +62,9 @@ type lock struct {
 	token     fencing.Token
 	grantedAt time.Time // when the view learned of the grant; for a snapshot, by the clock of another process
 	heldSince time.Time // like grantedAt, but for the first of the holder's consecutive terms
-	// requestedAt is when a member last queued for the key although its holder stays.
-	requestedAt time.Time
+	// requestedAt is when a member last queued for the key although its holder stays. requestedLoad is its load then.
+	requestedAt   time.Time
+	requestedLoad float64
 }
 
 // holder returns the session that holds the lock, or the zero ID.
@@ -316,7 +317,8 @@ func (v *View) applyToKey(key string, e *locktype.Event, now time.Time) {
 	case locktype.EventQueued:
 		l.waiters = append(l.waiters, r)
 		if v.synced && v.stateOf(e.Session) != "" && v.stateOf(l.holder()).Accepts() {
-			l.requestedAt, v.lastRequest = now, now
+			l.requestedAt, l.requestedLoad = now, v.loads[key]
+			v.lastRequest = now
 		}
 	case locktype.EventLeft, locktype.EventReleased, locktype.EventLost:
 		if len(l.holders) > 0 && l.holders[0] == r {
