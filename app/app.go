@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/routing"
 )
 
 const (
@@ -74,6 +75,7 @@ func serveHTTP(ctx context.Context, server *http.Server) error {
 		<-ctx.Done()
 		return nil
 	}
+	routing.ExposeConns(server)
 	drained := make(chan error, 1)
 	defer context.AfterFunc(ctx, func() {
 		drainCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/door"
+	"github.com/quorumlock/quorumlock/internal/routing"
 )
 
 // An Option configures Run, Campaign, Spread or Cron. Campaign uses only Value. Drain, StartingDeadline, AtLeastOnce and
@@ -89,11 +89,11 @@ func Value(value string) Option {
 }
 
 // valueOf returns the value with which to request the lock of an election. defaultValue is as in Term.
-func (c *config) valueOf(node *quorumlock.Node, name string) (value, defaultValue string) {
+func (c *config) valueOf(gate *routing.Gate) (value, defaultValue string) {
 	if c.hasValue {
 		return c.value, ""
 	}
-	address, _ := door.Routes(node).AddressOf(name)
+	address, _ := gate.Address()
 	value = cmp.Or(address, c.value)
 	return value, value
 }

@@ -67,8 +67,8 @@ func (r *keyRunner) run() {
 
 // acquire queues behind the holder from which the key moves, or else takes the key if it is free.
 func (r *keyRunner) acquire(ctx context.Context, mayQueue bool) (*Term, error) {
-	name := r.set.prefix + r.Key
-	value, defaultValue := r.set.valueOf(r.set.node, name)
+	name := r.gate.Name()
+	value, defaultValue := r.set.valueOf(r.gate)
 	var hold *quorumlock.Hold
 	var err error
 	if mayQueue {

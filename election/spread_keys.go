@@ -56,7 +56,7 @@ func (s *keySet) take(ctx context.Context, session *quorumlock.Session, claim sp
 	if s.runners[claim.Key] != nil || s.stopped[claim.Key] {
 		return
 	}
-	r := &keyRunner{set: s, session: session, Claim: claim, gate: door.Routes(s.node).NewGate(s.prefix + claim.Key)}
+	r := &keyRunner{set: s, session: session, Claim: claim, gate: door.Routes(s.node).NewGate(s.prefix, claim.Key)}
 	r.ctx, r.end = context.WithCancelCause(ctx)
 	s.runners[claim.Key] = r
 	s.unsettled.Set(claim.Key, r)

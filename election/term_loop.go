@@ -29,6 +29,7 @@ const (
 const (
 	functionFailed   = "its function has failed"
 	functionIsStuck  = "its function ignores that its term has ended"
+	handlerIsStuck   = "the handler of a request ignores that its term has ended"
 	healthCheckFails = "its health check fails"
 )
 
@@ -100,7 +101,12 @@ func (l *termLoop) attempt(ctx context.Context) error {
 	returned := make(chan struct{})
 	waitForStuckReport := l.config.watchForStuck(t, l.log, returned, func() {
 		stopRecovery()
-		l.setFailure(functionIsStuck, t.Err())
+		what := functionIsStuck
+		if l.gate.IsInUse() {
+			what = handlerIsStuck
+			l.log.Error("the handler of a routed request ignores its context, and keeps the lock from moving", "token", t.Token())
+		}
+		l.setFailure(what, t.Err())
 	})
 	release := sync.OnceFunc(func() {
 		l.releaseAndLog(ctx, t)

@@ -13,33 +13,41 @@ import (
 // front of a receiver that then has no term, as middleware does that checks a webhook's signature.
 const maxCopy = 1 << 20
 
+var errBodyIsGone = errors.New("middleware or the key function has read the body, as ParseForm and FormValue do, and has not put it back")
+
 // A requestBody is the body of a request that may need several attempts. The transport reads it in another goroutine.
 type requestBody struct {
-	source io.ReadCloser
-	length int64 // -1 if it is unknown
+	source     io.ReadCloser
+	length     int64 // -1 if it is unknown
+	isExpected bool  // it cannot be empty
 
 	mu         sync.Mutex
 	isTouched  bool
 	isComplete bool
 	count      int64
 	copied     []*buffer // has all bytes so far, unless they exceed maxCopy
+	err        error     // of the source
 	isClosed   bool
 }
 
 func newRequestBody(r *http.Request) *requestBody {
-	b := &requestBody{source: r.Body, length: r.ContentLength}
+	b := &requestBody{source: r.Body, length: r.ContentLength, isExpected: r.ContentLength > 0 || len(r.PostForm) > 0}
 	if b.source == nil || b.source == http.NoBody {
 		b.source, b.isComplete = http.NoBody, true
 	}
 	return b
 }
 
-func (b *requestBody) Read(p []byte) (int, error) {
+// touch records that an attempt reads the body.
+func (b *requestBody) touch() (isComplete bool) {
 	b.mu.Lock()
-	isComplete := b.isComplete
+	defer b.mu.Unlock()
 	b.isTouched = true
-	b.mu.Unlock()
-	if isComplete {
+	return b.isComplete
+}
+
+func (b *requestBody) Read(p []byte) (int, error) {
+	if isComplete := b.touch(); isComplete {
 		return 0, io.EOF
 	}
 	n, err := b.source.Read(p)
@@ -51,6 +59,12 @@ func (b *requestBody) Read(p []byte) (int, error) {
 		b.dropCopy()
 	}
 	b.count += int64(n)
+	if err == io.EOF && b.count == 0 && b.isExpected {
+		err = errBodyIsGone
+	}
+	if err != io.EOF {
+		b.err = err
+	}
 	b.isComplete = err == io.EOF || b.length > 0 && b.count == b.length
 	return n, err
 }
@@ -101,6 +115,12 @@ func (b *requestBody) canSendAgain() bool {
 	return !b.isTouched || b.isComplete && b.count <= maxCopy
 }
 
+func (b *requestBody) failure() error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.err
+}
+
 func (b *requestBody) isPartlyRead() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -120,6 +140,7 @@ func (b *requestBody) close() {
 
 // A heldBody is the body of one attempt. It yields nothing, not even its end, until the receiver has asked for it.
 type heldBody struct {
+	body   *requestBody
 	reader io.Reader
 	state  atomic.Int32
 }
@@ -136,7 +157,7 @@ var errWithheld = errors.New("the process has not asked for the body")
 
 func (b *requestBody) hold() *heldBody {
 	reader, _ := b.reader()
-	return &heldBody{reader: reader}
+	return &heldBody{body: b, reader: reader}
 }
 
 func (b *heldBody) allow() { b.state.CompareAndSwap(held, allowed) }
@@ -155,7 +176,11 @@ func (b *heldBody) Close() error { return nil }
 func (b *heldBody) withdraw() (isUnsent bool) {
 	b.state.CompareAndSwap(held, withdrawn)
 	b.state.CompareAndSwap(allowed, withdrawn)
-	return b.state.Load() == withdrawn
+	if b.state.Load() == withdrawn {
+		return true
+	}
+	b.body.touch() // the transport may be just about to read
+	return false
 }
 
 // awaitBody waits until the first byte or the end of the body has arrived. The sender then no longer repeats the request.

@@ -11,11 +11,14 @@ import (
 // An endpoint is the address of an HTTP server.
 type endpoint struct {
 	scheme, host, port string
+	// isURL says that the text had a scheme, as each address has that a router publishes.
+	isURL bool
 }
 
 // parseEndpoint accepts HOST:PORT, with or without a scheme. A host that stands for all interfaces counts as none.
 func parseEndpoint(text string) (e endpoint, ok bool) {
-	if !strings.Contains(text, "://") {
+	isURL := strings.Contains(text, "://")
+	if !isURL {
 		text = "http://" + text
 	}
 	u, err := url.Parse(strings.TrimSuffix(text, "/"))
@@ -25,7 +28,7 @@ func parseEndpoint(text string) (e endpoint, ok bool) {
 	if port, err := strconv.ParseUint(u.Port(), 10, 16); err != nil || port == 0 {
 		return endpoint{}, false
 	}
-	e = endpoint{scheme: u.Scheme, host: u.Hostname(), port: u.Port()}
+	e = endpoint{scheme: u.Scheme, host: u.Hostname(), port: u.Port(), isURL: isURL}
 	if ip, err := netip.ParseAddr(e.host); err == nil && ip.IsUnspecified() {
 		e.host = ""
 	}
@@ -34,8 +37,4 @@ func parseEndpoint(text string) (e endpoint, ok bool) {
 
 func (e endpoint) hostPort() string { return net.JoinHostPort(e.host, e.port) }
 
-// String returns the shortest text that parseEndpoint turns into e.
-func (e endpoint) String() string {
-	u := url.URL{Scheme: e.scheme, Host: e.hostPort()}
-	return strings.TrimPrefix(u.String(), "http://")
-}
+func (e endpoint) String() string { return (&url.URL{Scheme: e.scheme, Host: e.hostPort()}).String() }

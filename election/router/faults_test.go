@@ -141,6 +141,11 @@ func readsBody(next http.Handler) http.Handler {
 	})
 }
 
+// hidesConnection is like middleware whose ResponseWriter records the status, and has no Unwrap method.
+func hidesConnection(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { next.ServeHTTP(struct{ http.ResponseWriter }{w}, r) })
+}
+
 func TestNoRequestFailsInARollingUpdate(t *testing.T) {
 	for _, hasMiddleware := range []bool{false, true} {
 		t.Run(fmt.Sprint("middleware reads the body: ", hasMiddleware), func(t *testing.T) {
@@ -213,6 +218,36 @@ func TestFrozenOwnerDoesNotHandleARequestThatWentElsewhere(t *testing.T) {
 		require.Equal(t, http.StatusOK, s.do(s.request(other, http.MethodGet, "/exporter", nil)).status)
 		time.Sleep(10 * time.Second)
 		require.EqualValues(t, 2, calls.Load())
+	})
+}
+
+// The sender may still see the former term when the owner admits the request.
+func TestSlowRequestSurvivesInTheNextTermOfTheSamePod(t *testing.T) {
+	withSite(t, func(t *testing.T, s *site) {
+		restart := make(chan struct{})
+		lead := s.lead
+		s.lead = func(ctx context.Context, name string, term *election.Term) error {
+			if name != "tenant/a" {
+				return lead(ctx, name, term)
+			}
+			select {
+			case <-ctx.Done():
+			case <-restart:
+			}
+			return nil
+		}
+		s.handler = func(uint64) http.HandlerFunc {
+			return func(http.ResponseWriter, *http.Request) { time.Sleep(2 * time.Minute) }
+		}
+		s.start()
+		_, other := s.ownerOf("tenant/a")
+		restart <- struct{}{}
+		var requests sync.WaitGroup
+		for range 100 {
+			time.Sleep(time.Millisecond)
+			requests.Go(func() { assert.Equal(t, http.StatusOK, s.post(other, "/tenants/a", "order").status) })
+		}
+		requests.Wait()
 	})
 }
 
@@ -326,6 +361,9 @@ func TestLockStaysUntilTheHandlerHasReturned(t *testing.T) {
 
 func TestRequestsDelayAStopOnlyForTheDrain(t *testing.T) {
 	withEachRoute(t, func(t *testing.T, s *site, name, path string) {
+		if name == "exporter" {
+			s.middleware = hidesConnection
+		}
 		canceledAt := make(chan time.Time, 1)
 		s.handler = func(uint64) http.HandlerFunc {
 			return func(w http.ResponseWriter, r *http.Request) {
@@ -338,6 +376,7 @@ func TestRequestsDelayAStopOnlyForTheDrain(t *testing.T) {
 		body, sender := io.Pipe() // of a client that never finishes
 		defer sender.Close()
 		r := s.request(owner, http.MethodPost, path, body)
+		r.Header.Set("Upgrade", "h2c") // which makes no stream
 		go s.do(r)
 		_, _ = sender.Write([]byte("the beginning"))
 		time.Sleep(time.Second)

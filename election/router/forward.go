@@ -3,6 +3,7 @@ package router
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -13,7 +14,10 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/check"
 )
 
 // A connection that breaks does not show whether its request was handled. And a server that shuts down breaks connections on
@@ -25,18 +29,22 @@ const (
 	// number in refusedHeader. No handler sees the number, so none can fake a refusal by echoing a header.
 	forwardedHeader = "Quorumlock-Forwarded"
 	refusedHeader   = "Quorumlock-Refused"
+	// routedHeader marks the response to a forwarded request that has reached a router.
+	routedHeader = "Quorumlock-Routed"
 
 	// firstAttemptLimit is how long the first attempt waits until an owner asks for the body.
 	firstAttemptLimit = 2 * time.Second
 	// checkInterval is how often an attempt without a response checks its limit and its owner.
 	checkInterval = 250 * time.Millisecond
-	// formerOwnerPatience is how long a response may take after another term has begun.
-	formerOwnerPatience = 2 * time.Second
+	// formerOwnerPatience is how long a response may take after the lock has gone to another process. The former owner has
+	// then probably died. But the view that has named it may have been old, so it may also have just got the lock back.
+	formerOwnerPatience = 10 * time.Second
 )
 
 var (
 	errRefused  = errors.New("the process has no term for it")
 	errNoAnswer = errors.New("the process does not respond")
+	errNoRouter = errors.New("the response is not from a router. Check the address that the owner passes to router.New, its routes and its middleware")
 )
 
 func isForwarded(r *http.Request) bool { return len(r.Header[forwardedHeader]) > 0 }
@@ -54,10 +62,12 @@ type attempt struct {
 	target endpoint
 	limit  time.Duration
 
-	number string
-	held   *heldBody
-	ctx    context.Context
-	err    error
+	number   string
+	held     *heldBody
+	ctx      context.Context
+	cancel   context.CancelCauseFunc
+	err      error
+	isRouted atomic.Bool // a response had routedHeader
 
 	mu          sync.Mutex
 	hasResponse bool // or an error
@@ -67,10 +77,10 @@ type attempt struct {
 func (a *attempt) forward() error {
 	ctx, cancel := context.WithCancelCause(a.r.Context())
 	defer cancel(nil)
-	a.ctx = ctx
+	a.ctx, a.cancel = ctx, cancel
 	a.number = strconv.FormatUint(rand.Uint64(), 36)
 	a.held = a.body.hold()
-	defer a.supervise(cancel).Stop()
+	defer a.supervise().Stop()
 
 	in := *a.r
 	in.Body = nil // the proxy would close it
@@ -83,18 +93,36 @@ func (a *attempt) forward() error {
 	}
 	proxy.ServeHTTP(a.w, &in)
 
-	if isUnsent := a.held.withdraw(); isUnsent || a.err == nil || a.err == errRefused {
+	isUnsent := a.held.withdraw()
+	if a.err == nil || a.hasResponse && (a.err == errRefused || isUnsent && !errors.Is(a.err, errNoRouter)) {
 		return a.err
 	}
-	if a.r.Context().Err() == nil {
-		a.warn("a forwarded request has failed, and may have been handled", a.name, a.err)
-	}
-	http.Error(a.w, "router: the request has failed, and may have been handled", http.StatusBadGateway)
+	a.answerFailure()
 	return nil
 }
 
+// answerFailure answers a request that must not be tried again.
+func (a *attempt) answerFailure() {
+	bodyErr := a.body.failure()
+	_, isTooLarge := errors.AsType[*http.MaxBytesError](bodyErr)
+	switch {
+	case isTooLarge:
+		http.Error(a.w, "router: the body is too large", http.StatusRequestEntityTooLarge)
+	case bodyErr == errBodyIsGone:
+		a.warn(notDelivered, a.name, bodyErr)
+		http.Error(a.w, "router: this request cannot be forwarded", http.StatusInternalServerError)
+	case bodyErr != nil, !a.hasResponse: // without a response, the proxy has not even tried
+		http.Error(a.w, "router: this request cannot be forwarded", http.StatusBadRequest)
+	default:
+		if a.r.Context().Err() == nil {
+			a.warn("a forwarded request has failed, and may have been handled", a.name, a.err)
+		}
+		http.Error(a.w, "router: the request has failed, and may have been handled", http.StatusBadGateway)
+	}
+}
+
 // supervise cancels an attempt whose owner is silent. A dead machine resets no connection.
-func (a *attempt) supervise(cancel context.CancelCauseFunc) *time.Timer {
+func (a *attempt) supervise() *time.Timer {
 	var waited, replacedFor time.Duration
 	var timer *time.Timer
 	a.mu.Lock()
@@ -103,13 +131,13 @@ func (a *attempt) supervise(cancel context.CancelCauseFunc) *time.Timer {
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		waited += checkInterval
-		if o, err := a.owners.find(a.name); replacedFor > 0 || err == nil && o.token != a.owner.token {
+		if o, err := a.owners.find(a.name); replacedFor > 0 || err == nil && o.session != a.owner.session {
 			replacedFor += checkInterval
 		}
 		switch {
 		case a.hasResponse:
 		case replacedFor > formerOwnerPatience, (replacedFor > 0 || waited >= a.limit) && a.held.withdraw():
-			cancel(errNoAnswer)
+			a.cancel(errNoAnswer)
 		default:
 			timer.Reset(checkInterval)
 		}
@@ -156,6 +184,7 @@ func (a *attempt) RoundTrip(out *http.Request) (*http.Response, error) {
 			if code == http.StatusContinue { // the client may not have asked for one
 				return nil
 			}
+			a.takeMark(http.Header(header)) // a handler may clear its headers afterwards, as ReverseProxy does
 			return relay(code, header)
 		},
 	})
@@ -166,12 +195,7 @@ func (a *attempt) RoundTrip(out *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if resp.Header.Get(refusedHeader) == a.number {
-		err = errRefused
-	} else if a.ctx.Err() != nil {
-		err = context.Cause(a.ctx)
-	}
-	if err != nil {
+	if err := a.check(resp); err != nil {
 		_ = resp.Body.Close()
 		return nil, err
 	}
@@ -182,21 +206,34 @@ func (a *attempt) RoundTrip(out *http.Request) (*http.Response, error) {
 		// Otherwise the server would drop the rest of the body. HTTP/2 needs no such call.
 		_ = http.NewResponseController(a.w).EnableFullDuplex()
 	}
+	if isEventStream(resp.Header.Get("Content-Type")) && resp.StatusCode == http.StatusOK {
+		resp.Body = newEventStream(a.shutdowns.of(a.r), resp.Body, func() { a.cancel(nil) })
+	}
 	return resp, nil
 }
 
-// buffers saves a large allocation for each response, and for each copy of a body.
-var buffers = new(bufferPool)
-
-type buffer [32 << 10]byte
-
-type bufferPool struct{ pool sync.Pool }
-
-func (p *bufferPool) Get() []byte {
-	if b, ok := p.pool.Get().(*buffer); ok {
-		return b[:]
+func (a *attempt) takeMark(header http.Header) {
+	if len(header[routedHeader]) > 0 {
+		a.isRouted.Store(true)
+		delete(header, routedHeader)
 	}
-	return new(buffer)[:]
 }
 
-func (p *bufferPool) Put(b []byte) { p.pool.Put((*buffer)(b)) }
+// check returns an error if a response must not reach the client.
+func (a *attempt) check(resp *http.Response) error {
+	a.takeMark(resp.Header)
+	switch {
+	case resp.Header.Get(refusedHeader) == a.number:
+		return errRefused
+	case a.ctx.Err() != nil:
+		return context.Cause(a.ctx)
+	case a.isRouted.Load(), !a.target.isURL, resp.StatusCode == http.StatusSwitchingProtocols: // a handler writes the last by itself
+		return nil
+	}
+	err := fmt.Errorf("%s from %s: %w", resp.Status, check.Quote(a.target.String()), errNoRouter)
+	if resp.StatusCode < http.StatusMultipleChoices { // the client would take its request for handled
+		return err
+	}
+	a.warn(notDelivered, a.name, err)
+	return nil
+}

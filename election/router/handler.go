@@ -7,6 +7,7 @@ import (
 	"math"
 	"net/http"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
@@ -26,21 +27,43 @@ const (
 	minLookupDelay  = time.Millisecond
 	maxLookupDelay  = 50 * time.Millisecond
 	maxAttemptDelay = 500 * time.Millisecond
+
+	// warningInterval is the shortest time between two equal warnings of a route. In an outage, each request would log one.
+	warningInterval = 10 * time.Second
 )
 
-var errNoAddress = errors.New("its process publishes no address. That process needs a router for this election, and no election.Value that is not an address")
+var (
+	errNoAddress = errors.New("its process publishes no address. That process needs a router for this election, and no election.Value that is not an address")
+	errNoKey     = errors.New("the key function has returned an empty string. PathValue works only behind a pattern of the mux with that wildcard")
+)
 
 // A handler routes the requests for a singleton, or for the keys of a spread.
 type handler struct {
 	*Router
+	route  routing.Route
 	nameOf func(*http.Request) string // returns the name of the request's election
 	owners owners
 	next   http.Handler
+
+	warnings sync.Map // a *time.Time by problem, for when it was last logged
+}
+
+func (h *handler) warn(problem, name string, err error) {
+	last, _ := h.warnings.LoadOrStore(problem, new(time.Time))
+	if time.Since(*last.(*time.Time)) >= warningInterval && h.warnings.CompareAndSwap(problem, last, new(time.Now())) {
+		h.log.Warn(problem, "election", name, "err", err)
+	}
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	name := h.nameOf(r)
+	if isForwarded(r) {
+		w.Header().Set(routedHeader, "1")
+	}
 	switch {
+	case h.route.IsPrefix && name == h.route.Name:
+		h.warn("a request has no key", name, errNoKey)
+		http.Error(w, "router: the request has no key", http.StatusNotFound)
 	case h.answerHere(w, r, name):
 	case isForwarded(r):
 		refuse(w, r) // a second hop could be a loop, so the sender tries again
@@ -52,10 +75,10 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // answerHere answers a request if this process holds the election's lock. It reports whether it has.
 func (h *handler) answerHere(w http.ResponseWriter, r *http.Request, name string) bool {
 	gate := h.table.Gate(name)
-	if gate == nil {
+	if gate == nil || !h.route.Serves(gate) {
 		return false
 	}
-	if serveInTerm(w, r, gate, h.next) {
+	if h.serveInTerm(w, r, gate) {
 		return true
 	}
 	b := gate.Backoff()
@@ -91,7 +114,12 @@ type delivery struct {
 }
 
 func (d *delivery) run() {
-	defer d.body.close()
+	defer func() {
+		if d.body.isPartlyRead() { // close waits for a client that has paused its upload
+			_ = http.NewResponseController(d.w).Flush()
+		}
+		d.body.close()
+	}()
 	start := time.Now()
 	lookupDelays := backoff.Exponential{Min: minLookupDelay, Max: maxLookupDelay}
 	var problem error

@@ -165,7 +165,7 @@ func (s *spreadOwners) find(name string) (owner, error) {
 	}
 	// The key comes from outside. It must not lead to another lock under the prefix, whose value might look like an address.
 	switch listing := s.table.Listing(s.prefix, name[len(s.prefix):]); {
-	case listing == routing.Listed, s.table.Gate(name) != nil:
+	case listing == routing.Listed:
 		return o, err
 	case listing == routing.Unlisted && err != errNotSynced:
 		return owner{}, errUnknownKey

@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
@@ -24,8 +23,6 @@ const (
 	idleConnTimeout = 90 * time.Second
 	// keepAliveInterval is that of TCP's probes, which end a stream from a dead machine.
 	keepAliveInterval = 5 * time.Second
-	// warningInterval is the shortest time between two warnings. In an outage, each request would log one.
-	warningInterval = 10 * time.Second
 )
 
 // A Router makes the handlers that route the requests of one HTTP server. It works until its node closes.
@@ -37,7 +34,7 @@ type Router struct {
 	transport *http.Transport
 	log       *slog.Logger
 	proxyLog  *log.Logger
-	warnedAt  atomic.Pointer[time.Time]
+	shutdowns shutdowns
 
 	mu         sync.Mutex
 	spreads    map[string]*spreadOwners // by prefix
@@ -132,11 +129,13 @@ func (r *Router) ByKey(prefix string, key func(*http.Request) string, next http.
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	route := routing.Route{Name: prefix, IsPrefix: true, Address: r.address}
 	if r.spreads[prefix] == nil {
 		r.spreads[prefix] = watchSpread(r, prefix)
-		r.table.AddRoute(routing.Route{Name: prefix, IsPrefix: true, Address: r.address})
+		r.table.AddRoute(route)
 	}
-	return &handler{Router: r, nameOf: func(req *http.Request) string { return prefix + key(req) }, owners: r.spreads[prefix], next: next}
+	nameOf := func(req *http.Request) string { return prefix + key(req) }
+	return &handler{Router: r, route: route, nameOf: nameOf, owners: r.spreads[prefix], next: next}
 }
 
 // ToLeader is like ByKey for a singleton. name is that of election.Run.
@@ -149,11 +148,12 @@ func (r *Router) ToLeader(name string, next http.Handler) http.Handler {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	route := routing.Route{Name: name, Address: r.address}
 	if r.singletons[name] == nil {
 		r.singletons[name] = watchLeader(r, name)
-		r.table.AddRoute(routing.Route{Name: name, Address: r.address})
+		r.table.AddRoute(route)
 	}
-	return &handler{Router: r, nameOf: func(*http.Request) string { return name }, owners: r.singletons[name], next: next}
+	return &handler{Router: r, route: route, nameOf: func(*http.Request) string { return name }, owners: r.singletons[name], next: next}
 }
 
 // address returns what the terms of this process publish, or "" until the node knows its host.
@@ -166,12 +166,4 @@ func (r *Router) address() string {
 		return ""
 	}
 	return self.String()
-}
-
-// warn logs why a request has failed, unless it has just logged another.
-func (r *Router) warn(problem, name string, err error) {
-	last := r.warnedAt.Load()
-	if (last == nil || time.Since(*last) >= warningInterval) && r.warnedAt.CompareAndSwap(last, new(time.Now())) {
-		r.log.Warn(problem, "election", name, "err", err)
-	}
 }

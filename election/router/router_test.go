@@ -10,6 +10,8 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
+	"net/textproto"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -86,6 +88,26 @@ func TestOwnerSeesTheSameRequest(t *testing.T) {
 	})
 }
 
+func TestEarlyHintsPass(t *testing.T) {
+	withSite(t, func(t *testing.T, s *site) {
+		s.handler = func(uint64) http.HandlerFunc {
+			return func(w http.ResponseWriter, _ *http.Request) {
+				w.WriteHeader(http.StatusEarlyHints)
+				clear(w.Header())
+			}
+		}
+		s.start()
+		_, other := s.ownerOf("exporter")
+		var codes []int
+		ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{Got1xxResponse: func(code int, _ textproto.MIMEHeader) error {
+			codes = append(codes, code)
+			return nil
+		}})
+		require.Equal(t, http.StatusOK, s.do(s.request(other, http.MethodGet, "/exporter", nil).WithContext(ctx)).status)
+		require.Equal(t, []int{http.StatusEarlyHints}, codes)
+	})
+}
+
 func TestHeadersChooseNoTargetAndForgeNoToken(t *testing.T) {
 	withSite(t, func(t *testing.T, s *site) {
 		s.handler = func(id uint64) http.HandlerFunc {
@@ -120,8 +142,11 @@ func TestUnknownKeyIsAnsweredAtOnce(t *testing.T) {
 		s.start()
 		_, err := s.Node(1).Acquire(t.Context(), "tenant/invoice", quorumlock.Value("elsewhere.example:80"))
 		require.NoError(t, err)
+		s.pod(2).jobs.Go(func() {
+			_ = election.Run(t.Context(), s.Node(2), "tenant/cleanup", func(ctx context.Context, term *election.Term) error { return s.lead(ctx, "", term) })
+		})
 		time.Sleep(time.Second)
-		for _, key := range []string{"z", "%23spread", "invoice", "%ff", strings.Repeat("x", 5000)} {
+		for _, key := range []string{"z", "%23spread", "invoice", "cleanup", "%ff", strings.Repeat("x", 5000)} {
 			got := s.post(2, "/tenants/"+key, "")
 			require.Equal(t, http.StatusNotFound, got.status, key)
 			require.Less(t, got.took, 10*time.Millisecond)
@@ -137,6 +162,58 @@ func TestMistakesAreLogged(t *testing.T) {
 			require.Equal(t, http.StatusServiceUnavailable, got.status)
 			require.Less(t, got.took, 3*time.Second)
 			require.Contains(t, s.logged(), "election.Spread with the route's prefix")
+		})
+	})
+	t.Run("no wildcard", func(t *testing.T) {
+		withSite(t, func(t *testing.T, s *site) {
+			s.start()
+			require.Equal(t, http.StatusNotFound, s.post(1, "/keyless", "").status)
+			require.Contains(t, s.logged(), "PathValue")
+		})
+	})
+	t.Run("another server at the address", func(t *testing.T) {
+		withSite(t, func(t *testing.T, s *site) {
+			s.middleware = func(next http.Handler) http.Handler {
+				return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					if r.Header.Get("Quorumlock-Forwarded") == "" {
+						next.ServeHTTP(w, r)
+					}
+				})
+			}
+			s.start()
+			_, other := s.ownerOf("exporter")
+			require.Equal(t, http.StatusBadGateway, s.post(other, "/exporter", "order").status)
+			require.Contains(t, s.logged(), "router.New")
+		})
+	})
+	t.Run("middleware takes the body", func(t *testing.T) {
+		withSite(t, func(t *testing.T, s *site) {
+			s.middleware = func(next http.Handler) http.Handler {
+				return http.MaxBytesHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					_ = r.ParseForm()
+					next.ServeHTTP(w, r)
+				}), 10)
+			}
+			s.start()
+			_, other := s.ownerOf("exporter")
+			require.Equal(t, http.StatusRequestEntityTooLarge, s.post(other, "/exporter", "more than ten bytes").status)
+			r := s.request(other, http.MethodPost, "/exporter", strings.NewReader("a=1"))
+			r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+			require.Equal(t, http.StatusInternalServerError, s.do(r).status)
+			require.Contains(t, s.logged(), "ParseForm")
+		})
+	})
+	t.Run("a handler ignores its context", func(t *testing.T) {
+		withSite(t, func(t *testing.T, s *site) {
+			s.handler = func(uint64) http.HandlerFunc {
+				return func(_ http.ResponseWriter, r *http.Request) {
+					assert.NoError(t, router.Term(r.Context()).Resign(r.Context()))
+					time.Sleep(20 * time.Second)
+				}
+			}
+			s.start()
+			s.post(1, "/exporter", "")
+			require.Contains(t, s.logged(), "the handler of a routed request ignores its context")
 		})
 	})
 	t.Run("a value that is no address", func(t *testing.T) {
@@ -181,7 +258,7 @@ func TestReplicaPublishesItsOwnHost(t *testing.T) {
 		leader, err := election.LeaderOf(ctx, node, "exporter")
 		assert.NoError(t, err)
 		host, _, _ := net.SplitHostPort(node.Status().Voters[1])
-		assert.Equal(t, host+":8080", leader.Value)
+		assert.Equal(t, "http://"+host+":8080", leader.Value)
 		return election.ErrStop
 	}))
 }
@@ -201,7 +278,7 @@ func TestBadArguments(t *testing.T) {
 	require.Panics(t, func() { routes.ByKey("", key, echo(1)) })
 	require.Panics(t, func() { routes.ByKey("tenant/", nil, echo(1)) })
 	require.Panics(t, func() { routes.ToLeader("", echo(1)) })
-	require.Nil(t, router.Term(t.Context()))
+	require.Panics(t, func() { router.Term(t.Context()) })
 }
 
 func TestClosedNodeAnswersAtOnce(t *testing.T) {
@@ -280,6 +357,37 @@ func TestLargeBodiesAreStreamed(t *testing.T) {
 	})
 }
 
+func TestEarlyAnswerDoesNotWaitForTheBody(t *testing.T) {
+	withSite(t, func(t *testing.T, s *site) {
+		s.handler = func(uint64) http.HandlerFunc {
+			return func(w http.ResponseWriter, _ *http.Request) {
+				http.Error(w, "too large", http.StatusRequestEntityTooLarge)
+			}
+		}
+		s.start()
+		_, other := s.ownerOf("tenant/a")
+		s.pod(other).host.SetRoundTrip(0) // simulated time stands still while the router waits for the body's mutex
+		conn, err := s.outside.Dial(t.Context(), s.pod(other).host.IP().String()+":80")
+		require.NoError(t, err)
+		defer conn.Close()
+		fmt.Fprintf(conn, "POST /tenants/a HTTP/1.1\r\nHost: x\r\nContent-Length: 50000000\r\n\r\n%s", make([]byte, 8192))
+		resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+		require.NoError(t, err)
+		require.Equal(t, http.StatusRequestEntityTooLarge, resp.StatusCode)
+	})
+}
+
+func TestRequestThatCannotBeForwardedIsRefused(t *testing.T) {
+	withSite(t, func(t *testing.T, s *site) {
+		s.start()
+		_, other := s.ownerOf("tenant/a")
+		r := s.request(other, http.MethodGet, "/tenants/a", nil)
+		r.Header.Set("Connection", "Upgrade")
+		r.Header.Set("Upgrade", "wébsocket")
+		require.Equal(t, http.StatusBadRequest, s.do(r).status)
+	})
+}
+
 func TestServerSentEventsPassAndEndWithTheTerm(t *testing.T) {
 	withSite(t, func(t *testing.T, s *site) {
 		s.handler = func(uint64) http.HandlerFunc {
@@ -308,6 +416,27 @@ func TestServerSentEventsPassAndEndWithTheTerm(t *testing.T) {
 		require.True(t, events.Scan())
 		require.Equal(t, "data: last", events.Text())
 		require.Less(t, time.Since(start), 5*time.Second, "a stream is not drained")
+	})
+}
+
+func TestForwardedEventsDoNotDelayAShutdown(t *testing.T) {
+	withSite(t, func(t *testing.T, s *site) {
+		s.handler = func(uint64) http.HandlerFunc {
+			return func(w http.ResponseWriter, r *http.Request) {
+				w.Header().Set("Content-Type", "text/event-stream")
+				fmt.Fprint(w, "data: first\n\n")
+				w.(http.Flusher).Flush()
+				<-r.Context().Done()
+			}
+		}
+		s.start()
+		_, other := s.ownerOf("tenant/a")
+		server := s.pod(other).server
+		time.AfterFunc(time.Minute, func() { assert.NoError(t, server.Shutdown(context.Background())) })
+		got := s.do(s.request(other, http.MethodGet, "/tenants/a", nil))
+		require.Equal(t, "data: first\n\n", got.body)
+		require.Less(t, got.took, time.Minute+time.Second)
+		require.Empty(t, got.header.Get("Quorumlock-Routed"))
 	})
 }
 

@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/election"
@@ -20,20 +19,32 @@ var hiddenHeaders = []string{forwardedHeader, "Expect", httpfence.TokenHeader, h
 
 type termKey struct{}
 
-// Term returns the term in which a request is handled, given the request's context. It returns nil for a request that has not
-// passed a router. The context also has the term's token for httpfence.FromContext.
+// Term returns the term in which a request is handled, given the request's context. The context also has the term's
+// token for httpfence.FromContext.
+//
+// Term panics for a request that has not passed a router, so that no handler works without a lock.
 func Term(ctx context.Context) *election.Term {
-	term, _ := ctx.Value(termKey{}).(*election.Term)
+	term, ok := ctx.Value(termKey{}).(*election.Term)
+	if !ok {
+		panic("router: Term needs the context of a request that has passed ByKey or ToLeader")
+	}
 	return term
 }
 
-// serveInTerm passes a request to next if the gate admits it. It reports whether it has answered the request.
-func serveInTerm(w http.ResponseWriter, r *http.Request, gate *routing.Gate, next http.Handler) bool {
-	isUpgrade := len(r.Header["Upgrade"]) > 0
+// serveInTerm passes a request to the handler if the gate admits it. It reports whether it has answered the request.
+func (h *handler) serveInTerm(w http.ResponseWriter, r *http.Request, gate *routing.Gate) bool {
+	upgrade := r.Header.Get("Upgrade")
+	isUpgrade := upgrade != "" && upgrade != "h2c" // some clients offer that with each ordinary request
 	var wasCut bool
 	request := &routing.Request{
-		IsStream: isUpgrade || strings.HasPrefix(r.Header.Get("Accept"), "text/event-stream"),
-		Cut:      func() { wasCut = cut(w) },
+		IsStream: isUpgrade || isEventStream(r.Header.Get("Accept")),
+		Cut: func() {
+			err := routing.Cut(w, r)
+			if wasCut = err == nil; !wasCut {
+				h.warn("a request has outlasted its term, and keeps the lock from moving. To end its connection, the router needs "+
+					"an Unwrap method on each middleware's ResponseWriter", gate.Name(), err)
+			}
+		},
 	}
 	admitted, ctx := gate.Enter(r.Context(), request)
 	if admitted == nil {
@@ -68,17 +79,11 @@ func serveInTerm(w http.ResponseWriter, r *http.Request, gate *routing.Gate, nex
 		}
 	}
 	if isUpgrade {
-		next.ServeHTTP(&upgrader{ResponseWriter: w, term: term}, in)
+		h.next.ServeHTTP(&upgrader{ResponseWriter: w, term: term}, in)
 	} else {
-		next.ServeHTTP(w, in)
+		h.next.ServeHTTP(w, in)
 	}
 	return true
-}
-
-// cut makes the reads and writes of a handler fail, and reports whether it could. If not, the term reports a stuck function.
-func cut(w http.ResponseWriter) bool {
-	conn := http.NewResponseController(w)
-	return conn.SetReadDeadline(time.Now()) == nil && conn.SetWriteDeadline(time.Now()) == nil
 }
 
 // outlasts waits until routing.LastWordsTimeout after the term's end. It reports false as soon as finished is closed.

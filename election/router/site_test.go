@@ -25,6 +25,7 @@ import (
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/election/router"
 	"github.com/quorumlock/quorumlock/internal/door"
+	"github.com/quorumlock/quorumlock/internal/routing"
 	"github.com/quorumlock/quorumlock/internal/testing/simnet"
 	"github.com/quorumlock/quorumlock/locktest"
 )
@@ -142,6 +143,7 @@ func (s *site) startPod(id uint64) {
 	require.NoError(s.t, err)
 	mux := http.NewServeMux()
 	mux.Handle("/tenants/{tenant}", routes.ByKey("tenant/", func(r *http.Request) string { return r.PathValue("tenant") }, s.handler(id)))
+	mux.Handle("/keyless", routes.ByKey("tenant/", func(r *http.Request) string { return r.PathValue("tenant") }, s.handler(id)))
 	mux.Handle("/exporter", routes.ToLeader("exporter", s.handler(id)))
 	mux.Handle("/misspelled/{tenant}", routes.ByKey("tenants/", func(r *http.Request) string { return r.PathValue("tenant") }, s.handler(id)))
 
@@ -152,6 +154,7 @@ func (s *site) startPod(id uint64) {
 		listener = tls.NewListener(listener, s.serverTLS)
 	}
 	p.server = &http.Server{Handler: s.middleware(mux), ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelWarn)}
+	routing.ExposeConns(p.server) // as app.Serve does
 	go p.server.Serve(listener)
 	lead := func(ctx context.Context, term *election.Term) error { return s.lead(ctx, term.Name(), term) }
 	p.jobs.Go(func() { _ = election.Run(ctx, node, "exporter", lead, s.options...) })

@@ -29,8 +29,9 @@ type Term interface {
 // A Gate admits the requests for one election in this process, and only during a term. It lasts for a call of election.Run,
 // or for as long as a member of a spread wants the key.
 type Gate struct {
-	table *Table
-	name  string
+	table  *Table
+	name   string
+	prefix string // of the spread, or "" for a singleton
 
 	mu      sync.Mutex
 	term    Term // nil between two terms
@@ -64,12 +65,18 @@ type Backoff struct {
 	KeepsLock bool
 }
 
-// NewGate adds a closed gate to the table, until its Remove is called.
-func (t *Table) NewGate(name string) *Gate {
-	g := &Gate{table: t, name: name}
+// NewGate adds a closed gate to the table, until its Remove is called. prefix is that of the key's spread, or "".
+func (t *Table) NewGate(prefix, key string) *Gate {
+	g := &Gate{table: t, name: prefix + key, prefix: prefix}
 	t.setGate(g, false /* mayReplace */)
 	return g
 }
+
+// Name returns the name of the election.
+func (g *Gate) Name() string { return g.name }
+
+// Address returns the address that a term should publish. It may be "" although a route leads to the gate.
+func (g *Gate) Address() (address string, isRouted bool) { return g.table.addressOf(g) }
 
 // Remove removes a closed gate from its table.
 func (g *Gate) Remove() { g.table.removeGate(g) }
@@ -88,7 +95,7 @@ func (g *Gate) Open(termCtx context.Context, term Term, published string) {
 
 // publishAddress is for a term whose lock was requested before the route or its address was known.
 func (g *Gate) publishAddress() {
-	address, _ := g.table.AddressOf(g.name)
+	address, _ := g.Address()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if address == "" || g.term == nil || g.published == "" || g.published == address {
@@ -111,9 +118,8 @@ func (g *Gate) publishAddress() {
 func (g *Gate) Close(endTerm func()) {
 	g.mu.Lock()
 	g.term, g.termCtx = nil, nil
-	isInUse := len(g.admitted) > 0
 	g.mu.Unlock()
-	if isInUse {
+	if g.IsInUse() {
 		endTerm()
 	}
 	g.handlers.Wait()
@@ -156,6 +162,13 @@ func (g *Gate) endRequests(admitted map[*Request]struct{}, cause error) {
 	if forEach(func(r *Request) { r.cancel(cause) }) > 0 {
 		time.AfterFunc(LastWordsTimeout, func() { forEach(func(r *Request) { r.Cut() }) })
 	}
+}
+
+// IsInUse reports whether a handler is running.
+func (g *Gate) IsInUse() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return len(g.admitted) > 0
 }
 
 // Leave says that the handler of a request has returned.

@@ -2,10 +2,7 @@
 // and package router lets requests in through it.
 package routing
 
-import (
-	"strings"
-	"sync"
-)
+import "sync"
 
 // A Table has the elections that one process runs, and the routes to them. The zero value is empty.
 type Table struct {
@@ -15,7 +12,7 @@ type Table struct {
 	routes []Route
 }
 
-// A Route says that a router serves an election, or all elections under a prefix.
+// A Route says that a router serves an election, or all keys of the spread with a prefix.
 type Route struct {
 	Name     string
 	IsPrefix bool
@@ -23,8 +20,12 @@ type Route struct {
 	Address func() string
 }
 
-func (r *Route) covers(name string) bool {
-	return name == r.Name || r.IsPrefix && strings.HasPrefix(name, r.Name)
+// Serves reports whether the route leads to a gate. Another election whose name begins with the prefix is no key.
+func (r *Route) Serves(g *Gate) bool {
+	if r.IsPrefix {
+		return g.prefix == r.Name
+	}
+	return g.name == r.Name
 }
 
 // AddRoute adds a route. The terms that have begun before it publish its address too.
@@ -32,8 +33,8 @@ func (t *Table) AddRoute(route Route) {
 	t.mu.Lock()
 	t.routes = append(t.routes, route)
 	var gates []*Gate
-	for name, g := range t.gates {
-		if route.covers(name) {
+	for _, g := range t.gates {
+		if route.Serves(g) {
 			gates = append(gates, g)
 		}
 	}
@@ -43,13 +44,13 @@ func (t *Table) AddRoute(route Route) {
 	}
 }
 
-// AddressOf returns the address that a term of an election should publish. It may be "" although a route exists.
-func (t *Table) AddressOf(name string) (address string, isRouted bool) {
+// addressOf implements Gate.Address.
+func (t *Table) addressOf(g *Gate) (address string, isRouted bool) {
 	t.mu.RLock()
 	routes := t.routes
 	t.mu.RUnlock()
 	for i := range routes {
-		if routes[i].covers(name) {
+		if routes[i].Serves(g) {
 			return routes[i].Address(), true
 		}
 	}

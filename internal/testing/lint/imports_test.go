@@ -89,7 +89,7 @@ var mayImport = map[string][]string{
 	"internal/door":     {"internal/elections", "internal/routing", "internal/jobs", ".", "internal/assembly", "internal/cluster/health", "internal/link", "internal/node", "internal/pkg/check", "internal/session", "internal/session/quota"},
 
 	// Packages built on the public API.
-	"app":                    {"internal/door", ".", "fencing", "internal/engine/datadir", "internal/origin", "internal/pkg/hostport", "internal/pkg/logqueue", "internal/pkg/secrets", "internal/typed", "internal/engine/datadir"},
+	"app":                    {"internal/door", "internal/routing", ".", "fencing", "internal/engine/datadir", "internal/origin", "internal/pkg/hostport", "internal/pkg/logqueue", "internal/pkg/secrets", "internal/typed", "internal/engine/datadir"},
 	"election":               {"internal/state/cronmark", "internal/elections", "internal/routing", "internal/jobs", "internal/door", "internal/pkg/backoff", "internal/pkg/check", "internal/jobs/cron", "internal/spread", "internal/pkg/proc", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
 	"election/router":        {".", "election", "fencing", "fencing/httpfence", "sessions", "internal/door", "internal/routing", "internal/spread", "internal/pkg/backoff", "internal/pkg/check"},
 	"dashboard":              {"internal/door", ".", "dashboard/api", "queue", "sessions", "fencing", "internal/typed", "internal/node", "internal/origin", "internal/protocol", "internal/engine/raft", "internal/cluster/health", "internal/jobs/cron", "internal/spread"},
