@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/app"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/routing"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/ports"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
@@ -158,6 +160,42 @@ func TestServeEndsInOrder(t *testing.T) {
 	require.Equal(t, http.StatusOK, <-answered)
 	require.NoError(t, <-served)
 	require.ErrorIs(t, node.Status().Err, quorumlock.ErrClosed)
+}
+
+// A router must be able to end the connection of a stalled client, or that client could keep a lock from moving.
+func TestServeLetsARouterReachAHiddenConnection(t *testing.T) {
+	addresses, release, err := ports.Claim("127.0.0.1", 1)
+	require.NoError(t, err)
+	defer release()
+	type ownKey struct{}
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	var own any
+	var cutErr, readErr error
+	server := &http.Server{
+		Addr:        addresses[0],
+		ConnContext: func(ctx context.Context, _ net.Conn) context.Context { return context.WithValue(ctx, ownKey{}, "kept") },
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			defer stop()
+			own = r.Context().Value(ownKey{})
+			if cutErr = routing.Cut(struct{ http.ResponseWriter }{w}, r); cutErr == nil {
+				_, readErr = r.Body.Read(make([]byte, 1))
+			}
+		}),
+	}
+	node, served := open(t, dev(t)), make(chan error, 1)
+	go func() { served <- app.Serve(ctx, node, server) }()
+	var conn net.Conn
+	require.Eventually(t, func() bool {
+		conn, err = net.Dial("tcp", addresses[0])
+		return err == nil
+	}, patience, time.Millisecond)
+	defer conn.Close()
+	fmt.Fprint(conn, "POST / HTTP/1.1\r\nHost: pod\r\nContent-Length: 10\r\n\r\n")
+	require.NoError(t, <-served)
+	require.Equal(t, "kept", own)
+	require.NoError(t, cutErr)
+	require.ErrorIs(t, readErr, os.ErrDeadlineExceeded)
 }
 
 // What fails ends the rest, and is what Serve returns.
