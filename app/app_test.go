@@ -178,7 +178,7 @@ func TestServeLetsARouterReachAHiddenConnection(t *testing.T) {
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			defer stop()
 			own = r.Context().Value(ownKey{})
-			if cutErr = routing.Cut(struct{ http.ResponseWriter }{w}, r); cutErr == nil {
+			if cutErr = routing.Cut(struct{ http.ResponseWriter }{w}, r, true /* isLastResort */); cutErr == nil {
 				_, readErr = r.Body.Read(make([]byte, 1))
 			}
 		}),

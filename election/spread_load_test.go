@@ -1,6 +1,7 @@
 package election_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,7 +58,7 @@ func (w *workload) scale(key string, factor float64) {
 func (w *workload) byRate() []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return slices.SortedFunc(maps.Keys(w.rates), func(a, b string) int { return int(math.Copysign(1, w.rates[b]-w.rates[a])) })
+	return slices.SortedFunc(maps.Keys(w.rates), func(a, b string) int { return cmp.Compare(w.rates[b], w.rates[a]) })
 }
 
 func (w *workload) program(ctx context.Context, id uint64) error {
@@ -93,7 +94,6 @@ func (w *workload) requireBalance() {
 	}
 	require.Equal(w.t, len(w.keys), running)
 	lowest := max(total/float64(len(loads)), slices.Max(slices.Collect(maps.Values(w.rates))))
-	w.t.Logf("busiest %.2f, loads %v, keys %v", slices.Max(loads)/lowest, loads, w.loads())
 	require.LessOrEqual(w.t, slices.Max(loads), 1.2*lowest, "loads %v", loads)
 	require.LessOrEqual(w.t, slices.Max(w.loads()), w.ceiling())
 }
@@ -106,18 +106,14 @@ func (w *workload) settle() {
 	w.start(w.program, w.Replicas()...)
 	time.Sleep(3 * time.Minute)
 	w.requireBalance()
-	c := w.takeCost()
-	w.t.Logf("%d moves", c.moves()-len(w.keys))
-	require.LessOrEqual(w.t, c.peak, w.ceiling())
+	require.LessOrEqual(w.t, w.takeCost().peak, w.ceiling())
 }
 
 // requireRest checks that fewer than one key in a hundred moves in a minute.
 func (w *workload) requireRest(minutes int) {
 	w.t.Helper()
 	time.Sleep(time.Duration(minutes) * time.Minute)
-	moves := w.takeCost().moves()
-	w.t.Logf("%d moves in %d minutes", moves, minutes)
-	require.Less(w.t, 100*moves, minutes*len(w.keys))
+	require.Less(w.t, 100*w.takeCost().moves(), minutes*len(w.keys))
 }
 
 func TestSpreadBalancesZipfLoadsAndComesToRest(t *testing.T) {
@@ -135,7 +131,7 @@ func TestSpreadBalancesZipfLoadsAndComesToRest(t *testing.T) {
 }
 
 func TestSpreadMakesRoomForAKeyThatGetsBusy(t *testing.T) {
-	for _, rank := range []int{0, 3} {
+	for _, rank := range []int{1, 3} {
 		t.Run(fmt.Sprint("rank ", rank), func(t *testing.T) {
 			withFleet(t, locktest.Config{Instances: 3}, func(t *testing.T, f *fleet) {
 				w := newWorkload(f, 300, 300, 1)
@@ -215,6 +211,7 @@ func TestSteadyProgressWritesNoLogEntries(t *testing.T) {
 	withFleet(t, locktest.Config{Instances: 3}, func(t *testing.T, f *fleet) {
 		w := newWorkload(f, 30, 30, 6)
 		w.settle()
+		time.Sleep(4 * time.Minute) // until the meters have forgotten the start of their keys
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		var isSynced bool

@@ -31,7 +31,7 @@ type requestBody struct {
 }
 
 func newRequestBody(r *http.Request) *requestBody {
-	b := &requestBody{source: r.Body, length: r.ContentLength, isExpected: r.ContentLength > 0 || len(r.PostForm) > 0}
+	b := &requestBody{source: r.Body, length: r.ContentLength, isExpected: r.ContentLength > 0 || len(r.PostForm) > 0 || r.MultipartForm != nil}
 	if b.source == nil || b.source == http.NoBody {
 		b.source, b.isComplete = http.NoBody, true
 	}

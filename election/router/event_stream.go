@@ -8,7 +8,11 @@ import (
 	"sync"
 )
 
-func isEventStream(mediaType string) bool { return strings.HasPrefix(mediaType, "text/event-stream") }
+// wantsEvents reports whether a request is that of an EventSource, which reconnects. A client that accepts other types first
+// expects a response that ends.
+func wantsEvents(r *http.Request) bool {
+	return strings.HasPrefix(r.Header.Get("Accept"), "text/event-stream")
+}
 
 // shutdowns knows which servers are shutting down. The zero value is ready.
 type shutdowns struct {

@@ -206,8 +206,8 @@ func (a *attempt) RoundTrip(out *http.Request) (*http.Response, error) {
 		// Otherwise the server would drop the rest of the body. HTTP/2 needs no such call.
 		_ = http.NewResponseController(a.w).EnableFullDuplex()
 	}
-	if isEventStream(resp.Header.Get("Content-Type")) && resp.StatusCode == http.StatusOK {
-		resp.Body = newEventStream(a.shutdowns.of(a.r), resp.Body, func() { a.cancel(nil) })
+	if a.serving != nil && strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream") && resp.StatusCode == http.StatusOK {
+		resp.Body = newEventStream(a.serving, resp.Body, func() { a.cancel(nil) })
 	}
 	return resp, nil
 }
@@ -231,9 +231,10 @@ func (a *attempt) check(resp *http.Response) error {
 		return nil
 	}
 	err := fmt.Errorf("%s from %s: %w", resp.Status, check.Quote(a.target.String()), errNoRouter)
-	if resp.StatusCode < http.StatusMultipleChoices { // the client would take its request for handled
+	mayBeCached := a.r.Method == http.MethodGet || a.r.Method == http.MethodHead
+	if resp.StatusCode < http.StatusMultipleChoices && !mayBeCached { // the client would take its request for handled
 		return err
 	}
-	a.warn(notDelivered, a.name, err)
+	a.warn("a forwarded request was answered before it reached the route", a.name, err)
 	return nil
 }

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -105,6 +106,8 @@ type delivery struct {
 	r    *http.Request
 	name string
 	body *requestBody
+	// serving ends when the server shuts down. It is nil unless the request wants server-sent events.
+	serving context.Context
 
 	failed        owner // the last that has not taken the request
 	failure       error // why not
@@ -120,6 +123,9 @@ func (d *delivery) run() {
 		}
 		d.body.close()
 	}()
+	if wantsEvents(d.r) {
+		d.serving = d.shutdowns.of(d.r)
+	}
 	start := time.Now()
 	lookupDelays := backoff.Exponential{Min: minLookupDelay, Max: maxLookupDelay}
 	var problem error

@@ -426,14 +426,24 @@ func TestForwardedEventsDoNotDelayAShutdown(t *testing.T) {
 				w.Header().Set("Content-Type", "text/event-stream")
 				fmt.Fprint(w, "data: first\n\n")
 				w.(http.Flusher).Flush()
-				<-r.Context().Done()
+				select {
+				case <-r.Context().Done():
+				case <-time.After(65 * time.Second):
+					fmt.Fprint(w, "data: last\n\n")
+				}
 			}
 		}
 		s.start()
 		_, other := s.ownerOf("tenant/a")
 		server := s.pod(other).server
 		time.AfterFunc(time.Minute, func() { assert.NoError(t, server.Shutdown(context.Background())) })
-		got := s.do(s.request(other, http.MethodGet, "/tenants/a", nil))
+		finite, endless := s.request(other, http.MethodPost, "/tenants/a", nil), s.request(other, http.MethodGet, "/tenants/a", nil)
+		finite.Header.Set("Accept", "application/json, text/event-stream")
+		endless.Header.Set("Accept", "text/event-stream")
+		whole := make(chan answer, 1)
+		go func() { whole <- s.do(finite) }()
+		got := s.do(endless)
+		require.Equal(t, "data: first\n\ndata: last\n\n", (<-whole).body)
 		require.Equal(t, "data: first\n\n", got.body)
 		require.Less(t, got.took, time.Minute+time.Second)
 		require.Empty(t, got.header.Get("Quorumlock-Routed"))

@@ -37,10 +37,10 @@ func (h *handler) serveInTerm(w http.ResponseWriter, r *http.Request, gate *rout
 	isUpgrade := upgrade != "" && upgrade != "h2c" // some clients offer that with each ordinary request
 	var wasCut bool
 	request := &routing.Request{
-		IsStream: isUpgrade || isEventStream(r.Header.Get("Accept")),
-		Cut: func() {
-			err := routing.Cut(w, r)
-			if wasCut = err == nil; !wasCut {
+		IsStream: isUpgrade || wantsEvents(r),
+		Cut: func(isLastResort bool) {
+			err := routing.Cut(w, r, isLastResort)
+			if wasCut = wasCut || err == nil; !wasCut && isLastResort {
 				h.warn("a request has outlasted its term, and keeps the lock from moving. To end its connection, the router needs "+
 					"an Unwrap method on each middleware's ResponseWriter", gate.Name(), err)
 			}

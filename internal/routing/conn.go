@@ -21,14 +21,15 @@ func ExposeConns(server *http.Server) {
 	}
 }
 
-// Cut makes the reads and writes of a request's handler fail.
-func Cut(w http.ResponseWriter, r *http.Request) error {
+// Cut makes the reads and writes of a request's handler fail. If middleware hides the means for that, the last resort is to
+// break the connection. That can hit other requests, as with HTTP/2.
+func Cut(w http.ResponseWriter, r *http.Request, isLastResort bool) error {
 	stream := http.NewResponseController(w)
 	err := stream.SetReadDeadline(time.Now())
 	if err == nil {
 		return stream.SetWriteDeadline(time.Now())
 	}
-	if conn, ok := r.Context().Value(connKey{}).(net.Conn); ok { // with HTTP/2, this ends other requests too
+	if conn, ok := r.Context().Value(connKey{}).(net.Conn); ok && isLastResort {
 		return conn.SetDeadline(time.Now())
 	}
 	return err

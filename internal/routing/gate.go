@@ -15,6 +15,8 @@ const (
 	// LastWordsTimeout is how long a handler can still use its connection after the term has ended. Without a limit, a slow
 	// client could keep the handler from returning, and so keep the lock from moving.
 	LastWordsTimeout = time.Second
+	// lastResortTimeout is when such a handler counts as stuck by default.
+	lastResortTimeout = 10 * time.Second
 	// publishRetryDelay is the wait after the cluster has not taken a term's address.
 	publishRetryDelay = time.Second
 )
@@ -52,8 +54,8 @@ type Request struct {
 	// IsStream says that the request would never finish by itself.
 	IsStream bool
 	// Cut makes the handler's reads and writes fail. It must not block. The gate calls it if the handler outlasts its term by
-	// LastWordsTimeout, and never after Leave.
-	Cut func()
+	// LastWordsTimeout, and once more as the last resort. It never calls it after Leave.
+	Cut func(isLastResort bool)
 
 	cancel context.CancelCauseFunc
 }
@@ -160,7 +162,8 @@ func (g *Gate) endRequests(admitted map[*Request]struct{}, cause error) {
 		return len(admitted)
 	}
 	if forEach(func(r *Request) { r.cancel(cause) }) > 0 {
-		time.AfterFunc(LastWordsTimeout, func() { forEach(func(r *Request) { r.Cut() }) })
+		time.AfterFunc(LastWordsTimeout, func() { forEach(func(r *Request) { r.Cut(false) }) })
+		time.AfterFunc(lastResortTimeout, func() { forEach(func(r *Request) { r.Cut(true) }) })
 	}
 }
 
