@@ -136,7 +136,7 @@ func (g *Gate) Enter(parent context.Context, r *Request) (Term, context.Context)
 		return nil, nil
 	}
 	if g.admitted == nil {
-		// One callback serves all requests of the term. Term.Context would take three times as long for each.
+		// One callback serves all requests of the term. Term.Context would take several times as long for each.
 		admitted, term := make(map[*Request]struct{}), g.term
 		context.AfterFunc(g.termCtx, func() { g.endRequests(admitted, term.Err()) })
 		g.admitted = admitted
