@@ -17,6 +17,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/election"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
@@ -117,6 +118,7 @@ func (w *workload) requireRest(minutes int) {
 }
 
 func TestSpreadBalancesZipfLoadsAndComesToRest(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, pods := range []int{3, 6, 30} {
 		t.Run(fmt.Sprint(pods), func(t *testing.T) {
 			withFleet(t, locktest.Config{Instances: pods}, func(t *testing.T, f *fleet) {
@@ -131,6 +133,7 @@ func TestSpreadBalancesZipfLoadsAndComesToRest(t *testing.T) {
 }
 
 func TestSpreadMakesRoomForAKeyThatGetsBusy(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, rank := range []int{1, 3} {
 		t.Run(fmt.Sprint("rank ", rank), func(t *testing.T) {
 			withFleet(t, locktest.Config{Instances: 3}, func(t *testing.T, f *fleet) {
@@ -149,6 +152,7 @@ func TestSpreadMakesRoomForAKeyThatGetsBusy(t *testing.T) {
 }
 
 func TestSpreadKeepsItsBalanceThroughARollingUpdate(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, overlap := range []time.Duration{2 * time.Second, 20 * time.Second} {
 		t.Run(overlap.String(), func(t *testing.T) {
 			withFleet(t, locktest.Config{Instances: 4}, func(t *testing.T, f *fleet) {
@@ -181,6 +185,7 @@ func TestSpreadDividesTheKeysOfADeadPodByLoad(t *testing.T) {
 }
 
 func TestSpreadWithMostlyIdleKeysKeepsItsCeiling(t *testing.T) {
+	testenv.SkipSlow(t)
 	withFleet(t, locktest.Config{Instances: 3}, func(t *testing.T, f *fleet) {
 		w := newWorkload(f, 300, 4, 4)
 		w.settle()
@@ -196,6 +201,7 @@ func TestSpreadWithMostlyIdleKeysKeepsItsCeiling(t *testing.T) {
 }
 
 func TestSpreadBalancesKeysThatReportInBatches(t *testing.T) {
+	testenv.SkipSlow(t)
 	withFleet(t, locktest.Config{Instances: 3}, func(t *testing.T, f *fleet) {
 		w := newWorkload(f, 60, 60, 5)
 		w.period = time.Minute
@@ -208,6 +214,7 @@ func TestSpreadBalancesKeysThatReportInBatches(t *testing.T) {
 }
 
 func TestSteadyProgressWritesNoLogEntries(t *testing.T) {
+	testenv.SkipSlow(t)
 	withFleet(t, locktest.Config{Instances: 3}, func(t *testing.T, f *fleet) {
 		w := newWorkload(f, 30, 30, 6)
 		w.settle()

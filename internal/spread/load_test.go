@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -219,6 +220,7 @@ func forEachShape(t *testing.T, test func(*loadWorld)) {
 }
 
 func TestLoadsAreBalancedWithinThreeMinutesOfEachChange(t *testing.T) {
+	testenv.SkipSlow(t)
 	forEachShape(t, func(w *loadWorld) {
 		w.run(3 * time.Minute)
 		w.requireBalance()
@@ -252,6 +254,7 @@ func TestLoadsAreBalancedWithinThreeMinutesOfASmallChange(t *testing.T) {
 }
 
 func TestKeysRestWhileTheirLoadsVary(t *testing.T) {
+	testenv.SkipSlow(t)
 	forEachShape(t, func(w *loadWorld) {
 		w.draw = func(_ string, average float64) float64 { return average * (0.7 + 0.6*w.dice.Float64()) }
 		w.run(3 * time.Minute)
@@ -277,6 +280,7 @@ func TestFewKeysMoveWhileTheirLoadsVarySlowly(t *testing.T) {
 }
 
 func TestKeysWithRareEventsRest(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, gap := range []time.Duration{20 * time.Second, 10 * time.Minute} {
 		t.Run(fmt.Sprint("every ", gap), func(t *testing.T) {
 			for _, members := range []int{3, 6, 30} {
@@ -296,6 +300,7 @@ func TestKeysWithRareEventsRest(t *testing.T) {
 }
 
 func TestKeysRestBesideAMemberThatMakesLittleProgress(t *testing.T) {
+	testenv.SkipSlow(t)
 	for _, speed := range []float64{0, 0.1} {
 		for _, members := range []int{3, 6} {
 			forEachSeed(t, members, 300, 0, func(w *loadWorld) {
@@ -328,6 +333,7 @@ func TestKeysRestWhileAllWorkPauses(t *testing.T) {
 }
 
 func TestKeyThatGetsBusyMovesAtMostOnce(t *testing.T) {
+	testenv.SkipSlow(t)
 	forEachShape(t, func(w *loadWorld) {
 		w.run(3 * time.Minute)
 		w.takeMoves()
