@@ -119,13 +119,13 @@ func (w *workload) requireRest(minutes int) {
 
 func TestSpreadBalancesZipfLoadsAndComesToRest(t *testing.T) {
 	testenv.SkipSlow(t)
-	for _, pods := range []int{3, 6, 30} {
+	for pods, minutes := range map[int]int{3: 10, 6: 10, 30: 3} { // a large cluster takes long to simulate
 		t.Run(fmt.Sprint(pods), func(t *testing.T) {
 			withFleet(t, locktest.Config{Instances: pods}, func(t *testing.T, f *fleet) {
 				w := newWorkload(f, 300, 300, uint64(pods))
 				w.noise = 0.3
 				w.settle()
-				w.requireRest(2)
+				w.requireRest(minutes)
 				w.requireBalance()
 			})
 		})

@@ -72,7 +72,12 @@ func newLoadBalance(members []*holding) *loadBalance {
 }
 
 func (b *loadBalance) isOverloaded(m *draft) bool {
-	return m.load > overloadAbove*b.lowestMax && m.load-b.lowestMax > minErrors*m.report.Load.Noise
+	return m.load > overloadAbove*b.lowestMax && b.isClearlyAbove(m)
+}
+
+// isClearlyAbove reports whether a member's load exceeds the lowest possible maximum by more than chance.
+func (b *loadBalance) isClearlyAbove(m *draft) bool {
+	return m.load-b.lowestMax > minErrors*m.report.Load.Noise
 }
 
 // isUnderloaded does not use the member's own noise, which is 0 as long as its keys have had no event.
@@ -105,13 +110,17 @@ func (b *loadBalance) findMoves(r *round, outliers []*draft) []move {
 	selected := func(is func(*draft) bool) []*draft {
 		return slices.DeleteFunc(slices.Clone(outliers), func(m *draft) bool { return !is(m) })
 	}
-	donors, underloaded, short := selected(b.isOverloaded), selected(b.isUnderloaded), selected(b.hasTooFewKeys)
-	for _, m := range slices.Clone(donors) {
-		donors = append(donors, b.separateHeavyKeys(m)...)
+	overloaded, underloaded, short := selected(b.isOverloaded), selected(b.isUnderloaded), selected(b.hasTooFewKeys)
+	for _, m := range overloaded {
+		b.separateHeavyKeys(m)
 	}
-	slices.SortStableFunc(donors, func(a, b *draft) int { return byLoad(b, a) })
-	for _, m := range donors {
-		b.relieve(m)
+	if len(overloaded) > 0 {
+		// The others are relieved too. One that is just within the bounds would soon cause moves of its own.
+		for _, m := range slices.SortedStableFunc(slices.Values(b.members), func(a, b *draft) int { return byLoad(b, a) }) {
+			if b.isClearlyAbove(m) {
+				b.relieve(m)
+			}
+		}
 	}
 	for _, m := range underloaded {
 		b.fill(m)
@@ -210,8 +219,8 @@ func (b *loadBalance) move(c *candidate, from, to *draft) {
 }
 
 // separateHeavyKeys is for a member that a few heavy keys overload, none of which fits anywhere. It moves such a key to a
-// member that can make room for it, and returns these receivers.
-func (b *loadBalance) separateHeavyKeys(m *draft) (receivers []*draft) {
+// member that can make room for it.
+func (b *loadBalance) separateHeavyKeys(m *draft) {
 	var kept float64
 	for _, c := range m.movable {
 		if kept += c.Load; kept <= overloadAbove*b.lowestMax {
@@ -229,11 +238,9 @@ func (b *loadBalance) separateHeavyKeys(m *draft) (receivers []*draft) {
 			func(other *draft) bool { return other != m })
 		if to != nil && rest[to]+c.Load <= kept/minGain && b.makeRoom(to, c, m) {
 			b.move(c, m, to)
-			receivers = append(receivers, to)
 			kept -= c.Load
 		}
 	}
-	return receivers
 }
 
 // makeRoom reports whether a member can take a key without exceeding the ceiling. If need be, it first gives away a key that
@@ -256,7 +263,7 @@ func (b *loadBalance) makeRoom(m *draft, c *candidate, donor *draft) bool {
 	return true
 }
 
-// relieve moves keys from an overloaded member to those with the lowest load.
+// relieve moves keys from a member that is above the aim to those with the lowest load.
 func (b *loadBalance) relieve(m *draft) {
 	aim := aimAbove * b.lowestMax
 	for _, c := range m.heavyFirst() {
