@@ -45,6 +45,35 @@ func spreadTenants(ctx context.Context, node *quorumlock.Node, listTenants func(
 	return err
 }
 
+func deliverAll(ctx context.Context, tenant string, term *election.Term, deliverNextBatch func(context.Context, string) (int, error)) error {
+	for ctx.Err() == nil {
+		delivered, err := deliverNextBatch(ctx, tenant)
+		term.Progress(delivered)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func TestKeyThatDeliversBeforeItFailsRestartsSoon(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var batches atomic.Int32
+		stop := serveOnAll(t, func(ctx context.Context, node *quorumlock.Node) error {
+			listTenants := func(context.Context) ([]string, error) { return []string{"acme"}, nil }
+			return election.Spread(ctx, node, "tenant/", listTenants, func(ctx context.Context, tenant string, term *election.Term) error {
+				return deliverAll(ctx, tenant, term, func(context.Context, string) (int, error) {
+					batches.Add(1)
+					return 1, errors.New("the connection was reset")
+				})
+			})
+		})
+		time.Sleep(10 * time.Second)
+		require.Greater(t, batches.Load(), int32(50), "a growing backoff would allow fewer than ten")
+		stop()
+	})
+}
+
 func TestSpreadRunsEachTenantOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		listTenants := func(context.Context) ([]string, error) { return []string{"acme", "globex", "initech", "umbrella"}, nil }

@@ -17,6 +17,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // sources names the files that contain each page's snippets. Paths begin at the root of the repository.
 var sources = map[string]string{
 	"docs/LOCKS.md":     "internal/testing/guidetest/locks_test.go",
+	"docs/ROUTING.md":   "internal/testing/guidetest/routing_test.go",
 	"docs/ELECTIONS.md": "internal/testing/guidetest/elections_test.go examples/recipes/payout_test.go",
 	"docs/LOCKTEST.md":  "internal/testing/guidetest/locktest_test.go",
 	"docs/SERVICE.md":   "examples/ownmain/main.go examples/ownmain/work.go",
