@@ -32,18 +32,19 @@ type attempt struct {
 	err  error
 
 	// attemptSet.mu guards these.
-	dialTime  time.Duration
-	sentHello bool
-	isSpare   bool // it has outlasted the winner: see attemptSet.keepSpares
+	dialTime   time.Duration
+	sentHello  bool
+	hasWelcome bool
+	isSpare    bool // it has outlasted the winner: see attemptSet.keepSpares
 }
 
 // An attemptSet has the attempts of one Conn whose results have not been used yet.
 type attemptSet struct {
-	linkedReplica func() uint64 // see Conn.linkedReplica
-	welcomed      chan struct{} // signaled when an attempt has received a welcome
+	welcomed chan struct{} // signaled when an attempt has received a welcome
 
-	mu   sync.Mutex // a leaf lock
-	open []*attempt // oldest first
+	mu     sync.Mutex // a leaf lock
+	open   []*attempt // oldest first
+	linked uint64     // the server of the current link, or 0
 }
 
 // start runs a new attempt, for at most limit. It calls hello after the dial.
@@ -82,24 +83,17 @@ func (s *attemptSet) run(ctx context.Context, a *attempt, dial link.Dial, hello 
 	}
 	a.link.welcome, err = exchangeHello(stream, hello(), func() bool { return s.confirm(a) })
 	a.took = time.Since(start)
-	if err == nil && s.isSpare(a) && !s.mayReplaceLink(&a.link.welcome) {
+	if err == nil && !s.markWelcomed(a) {
 		return errSuperseded
 	}
 	return err
 }
 
-// mayReplaceLink reports whether the server that sent a welcome may close the current link because of it.
-func (s *attemptSet) mayReplaceLink(w *protocol.Welcome) bool {
-	linked := s.linkedReplica()
-	return w.RejectReason == "" && (linked == 0 || linked == w.Replica)
-}
-
 // exchangeHello sends the hello and returns the welcome. In between, the server may ask the client to confirm that it
 // is still waiting.
 func exchangeHello(stream link.Stream, hello protocol.Hello, confirm func() bool) (w protocol.Welcome, err error) {
-	if err := stream.Send(protocol.JSONFrame(protocol.FrameHello, hello)); err != nil {
-		return w, err
-	}
+	// A relay may have refused the link and hung up already. Its reason can then still be read.
+	sendErr := stream.Send(protocol.JSONFrame(protocol.FrameHello, hello))
 	frame, err := stream.Receive()
 	if err == nil && len(frame) > 0 && frame[0] == protocol.FrameConfirmHello {
 		if !confirm() {
@@ -111,7 +105,7 @@ func exchangeHello(stream link.Stream, hello protocol.Hello, confirm func() bool
 	}
 	switch {
 	case err != nil:
-		return w, err
+		return w, cmp.Or(sendErr, err)
 	case len(frame) == 0 || frame[0] != protocol.FrameWelcome:
 		return w, fmt.Errorf("%w: no welcome", protocol.ErrMalformed)
 	}
@@ -134,17 +128,19 @@ func (s *attemptSet) markHelloSent(a *attempt, dialTime time.Duration) bool {
 	return a.sentHello
 }
 
+// markWelcomed records that an attempt has its welcome, and reports whether the attempt is still needed.
+func (s *attemptSet) markWelcomed(a *attempt) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	a.hasWelcome = true
+	return !s.isNeedlessSpareLocked(a)
+}
+
 // dialTime returns how long an attempt's dial took, or 0 if that has not succeeded.
 func (s *attemptSet) dialTime(a *attempt) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return a.dialTime
-}
-
-func (s *attemptSet) isSpare(a *attempt) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return a.isSpare
 }
 
 // confirm reports whether an attempt may let its server begin a new incarnation of a resumable client. If so, it cancels all
@@ -233,6 +229,7 @@ func (s *attemptSet) keepWinner(winner *attempt) bool {
 			a.cancel()
 		}
 		s.open = slices.Delete(s.open, 0, i+1)
+		s.linked = 0 // the client has left its last link, and setLinked may not have heard of that yet
 	}
 	s.mu.Unlock()
 	if !isOpen {
@@ -243,23 +240,48 @@ func (s *attemptSet) keepWinner(winner *attempt) bool {
 	return true
 }
 
-// keepSpares is called once the client has a link that works. It cancels the attempts that have not sent their hello.
+// keepSpares is called once the client has a link that works. The attempts that could still replace it continue as spares.
 //
-// The others continue as spares. A server keeps only a client's newest connection, so a spare that reaches the link's server
+// A server keeps only a client's newest connection, so a spare that reaches the link's server
 // replaces the link. The reconnect then uses the spare, and need not start over.
 func (s *attemptSet) keepSpares() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var spares []*attempt
 	for _, a := range s.open {
-		if a.sentHello {
-			a.isSpare = true
-			spares = append(spares, a)
-		} else {
+		a.isSpare = true
+	}
+	s.cancelNeedlessSparesLocked()
+}
+
+// setLinked records the server of the current link, or 0 if there is no link.
+func (s *attemptSet) setLinked(replica uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.linked = replica
+	s.cancelNeedlessSparesLocked()
+}
+
+func (s *attemptSet) cancelNeedlessSparesLocked() {
+	s.open = slices.DeleteFunc(s.open, func(a *attempt) bool {
+		isNeedless := s.isNeedlessSpareLocked(a)
+		if isNeedless {
 			a.cancel()
 		}
+		return isNeedless
+	})
+}
+
+// isNeedlessSpareLocked reports whether an attempt is a spare that cannot replace the link. Such a spare must not wait for the
+// next reconnect or move: its server may have died by then, and its welcome would still win.
+func (s *attemptSet) isNeedlessSpareLocked(a *attempt) bool {
+	switch {
+	case !a.isSpare:
+		return false
+	case !a.hasWelcome:
+		return !a.sentHello
 	}
-	s.open = spares
+	w := &a.link.welcome
+	return w.RejectReason != "" || s.linked != 0 && s.linked != w.Replica
 }
 
 // cancelAll ends all attempts. It returns the error of the oldest that had no welcome, or nil.

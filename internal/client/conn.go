@@ -101,7 +101,6 @@ func newConn(cfg proc.Config, hooks clientHooks) *Conn {
 			Level:    cfg.MaxLevel, // the highest feature level (log format version) that this process supports
 		},
 	}
-	c.attempts.linkedReplica = c.linkedReplica
 	c.attempts.welcomed = make(chan struct{}, 1)
 	return c
 }
@@ -232,9 +231,11 @@ func (c *Conn) setLink(stream link.Stream) {
 	clear(c.partial[:])
 	if stream != nil {
 		c.stream.Store(&stream)
+		c.attempts.setLinked(c.replica)
 		c.manager.Changed.Notify() // wake the queries that wait for a link
 		return
 	}
+	c.attempts.setLinked(0)
 	for number, responses := range c.pending {
 		delete(c.pending, number)
 		close(responses)
