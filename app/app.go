@@ -63,7 +63,7 @@ func Serve(ctx context.Context, node *quorumlock.Node, server *http.Server, jobs
 	for _, job := range jobs {
 		run(job)
 	}
-	err := waitForJobs(ctx, group)
+	err := waitForJobs(ctx, node, group)
 	shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), nodeShutdownTimeout)
 	defer cancel()
 	return errors.Join(err, node.Shutdown(shutdownCtx))
@@ -92,7 +92,7 @@ func serveHTTP(ctx context.Context, server *http.Server) error {
 }
 
 // waitForJobs waits for all goroutines in group. Once ctx has ended, it gives up shortly after drainTimeout.
-func waitForJobs(ctx context.Context, group *errgroup.Group) error {
+func waitForJobs(ctx context.Context, node *quorumlock.Node, group *errgroup.Group) error {
 	done := make(chan error, 1)
 	go func() { done <- group.Wait() }()
 	<-ctx.Done() // the group also cancels it when Wait returns
@@ -100,7 +100,6 @@ func waitForJobs(ctx context.Context, group *errgroup.Group) error {
 	case err := <-done:
 		return err
 	case <-time.After(drainTimeout + time.Second):
-		return fmt.Errorf("app: a job is still running %v after its context ended: %w. It must obey that context, and any election.Drain must be shorter",
-			drainTimeout, context.Cause(ctx))
+		return fmt.Errorf("app: a job is still running %v after its context ended: %w. %s", drainTimeout, context.Cause(ctx), describeHang(node))
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/jobs"
 	"github.com/quorumlock/quorumlock/internal/jobs/cron"
 	"github.com/quorumlock/quorumlock/internal/state/cronmark"
+	"github.com/quorumlock/quorumlock/internal/work"
 )
 
 // An outcome is the result of an attempt. It is zero if no attempt was made.
@@ -21,29 +22,37 @@ type outcome struct {
 }
 
 // attempt claims the plan's attempt, and makes it. The job's own error is only reported.
-func (r *jobRunner) attempt(ctx context.Context, hold *quorumlock.Hold, guard *shutdownGuard, plan *cron.Plan) (outcome, error) {
-	a := plan.Attempt
+func (r *jobRunner) attempt(ctx context.Context, t *turn, plan *cron.Plan) error {
+	a, hold := plan.Attempt, t.hold
+	t.guard = newShutdownGuard()
+	if err := t.guard.begin(ctx, r, hold); err != nil {
+		return err
+	}
 	won, err := r.claim(ctx, hold, plan)
 	isRetry := plan.Claim == 0
 	cannotBeClaimed := errors.Is(err, quorumlock.ErrTooManyJobs) || isRetry && isRefused(cronmark.Attempt, err)
 	switch {
 	case cannotBeClaimed && a.Run == 0: // the claim was only to show a skipped run
-		return outcome{}, nil
+		return nil
 	case cannotBeClaimed: // the attempt fails, and the service goes on
 	case !won || a.Run == 0:
-		return outcome{}, err
+		return err
 	case r.planner.IsTooLate(a.Run, r.now()): // the claim has waited for the cluster, or the process was paused
 		err = cron.ErrTooLate
 	default:
 		draining, stop := r.withDrain(ctx, cron.Time(a.Run))
 		defer stop()
-		err = guard.during(draining, a, func() error { return r.run(draining, hold, plan) })
+		t.isSpent = true
+		err = t.guard.during(draining, a, func() error { return r.run(draining, hold, plan) })
 	}
 	r.planner.Settle(a.Run)
 	if err != nil {
 		r.reportFailure(a, err)
+	} else if isRetry || r.history.offers(a.Run) {
+		r.history.change(func(h *work.History) { r.markMadeUp(h, a.Run) })
 	}
-	return outcome{Attempt: a, succeeded: err == nil}, nil
+	t.result = outcome{Attempt: a, succeeded: err == nil}
+	return nil
 }
 
 // claim reports whether to make the plan's attempt. A claim that was sent outlasts ctx, or a shutdown would lose its run.
@@ -52,10 +61,8 @@ func (r *jobRunner) claim(ctx context.Context, hold *quorumlock.Hold, plan *cron
 	if err := ctx.Err(); err != nil || plan.Claim == 0 && run == 0 {
 		return false, err
 	}
-	detached, stop := r.detach(ctx)
+	detached, stop := r.detachUnder(ctx, hold)
 	defer stop()
-	detached, cancel := hold.Context(detached)
-	defer cancel()
 	if plan.Claim == 0 {
 		return r.claimRetry(detached, plan.Attempt)
 	}
@@ -65,7 +72,7 @@ func (r *jobRunner) claim(ctx context.Context, hold *quorumlock.Hold, plan *cron
 	won, _, err = door.Jobs(r.node).ClaimRun(detached, r.name, cron.Time(plan.Claim))
 	if errors.Is(err, jobs.ErrSkipped) {
 		if run != 0 { // the cluster was replaced after the plan
-			r.reportMiss(cron.Miss{Runs: cron.Runs{First: run, Last: run, Count: 1}, Cause: err})
+			r.reportMissUnderLock(cron.Miss{Runs: cron.Runs{First: run, Last: run, Count: 1}, Cause: err})
 		}
 		return false, nil
 	}
@@ -85,9 +92,6 @@ func (r *jobRunner) claimRetry(ctx context.Context, a cron.Attempt) (won bool, e
 
 // run calls the job for an attempt that was claimed. draining comes from withDrain.
 func (r *jobRunner) run(draining context.Context, hold *quorumlock.Hold, plan *cron.Plan) error {
-	if err := hold.Err(); err != nil {
-		return err
-	}
 	planned := cron.Time(plan.Attempt.Run)
 	next := cron.Time(r.planner.Schedule.Next(plan.Attempt.Run))
 	r.updateStats(func(s *quorumlock.JobStats) {
@@ -104,7 +108,14 @@ func (r *jobRunner) run(draining context.Context, hold *quorumlock.Hold, plan *c
 			r.log.Warn("a run takes longer than its interval, and blocks the next", "planned", planned)
 		}).Stop()
 	}
+	return r.callUnderLock(draining, hold, planned)
+}
 
+// callUnderLock calls the job for a scheduled or a requested run.
+func (r *jobRunner) callUnderLock(draining context.Context, hold *quorumlock.Hold, planned time.Time) error {
+	if err := hold.Err(); err != nil {
+		return err
+	}
 	jobCtx, cancel := hold.Context(draining)
 	defer cancel()
 	defer door.Core(r.node).TrackFunction(hold, 0 /* the default grace */)()
@@ -112,10 +123,14 @@ func (r *jobRunner) run(draining context.Context, hold *quorumlock.Hold, plan *c
 	err := errors.Join(r.call(jobCtx, planned, hold.Token()), hold.Err())
 	r.stale.record(hold.Err(), err)
 	r.updateStats(func(s *quorumlock.JobStats) { s.LastDuration = r.env.LeaseClock() - began })
-	if err != nil && draining.Err() != nil && hold.Err() == nil {
+	switch cause := context.Cause(draining); {
+	case err == nil || cause == nil || hold.Err() != nil:
+		return err
+	case cause == errGivesWay:
+		return fmt.Errorf("%w: %w", cause, err)
+	default:
 		return fmt.Errorf("the ctx of Cron ended, as in a shutdown, and the run had %v to finish (see election.Drain): %w", r.drain, err)
 	}
-	return err
 }
 
 // withDrain returns a context that outlasts ctx by the time of the option Drain.

@@ -4,13 +4,11 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
@@ -21,21 +19,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
-
-func fillJobTable(t *testing.T, n *quorumlock.Node) {
-	const workers = 1024
-	var filling sync.WaitGroup
-	for w := range workers {
-		filling.Go(func() {
-			for i := range quorumlock.MaxJobs / workers {
-				if _, err := n.ClaimTick(t.Context(), fmt.Sprint("tenant/", w, "/", i), 1); err != nil {
-					assert.ErrorIs(t, err, quorumlock.ErrTooManyJobs)
-				}
-			}
-		})
-	}
-	filling.Wait()
-}
 
 // The first attempt of the run at 120 fails.
 func TestJobsOutlastAFullTable(t *testing.T) {
@@ -63,7 +46,7 @@ func TestJobsOutlastAFullTable(t *testing.T) {
 				advanceTo(10)
 				defer j.start(eachMinute, nil, n, n)()
 				advanceTo(c.fullAt)
-				fillJobTable(t, n)
+				simtest.FillJobTable(t, n)
 				advanceTo(190)
 				require.Equal(t, c.want, j.planned())
 				require.Contains(t, j.logged(), "cannot record")
@@ -84,7 +67,7 @@ func TestUnstoredSuccessesAreNoDeaths(t *testing.T) {
 		j := &cronJob{t: t, opts: []election.Option{election.MaxAttempts(1)}}
 		j.work = func(_ context.Context, a attempt) error {
 			if a.number == 1 {
-				fillJobTable(t, n)
+				simtest.FillJobTable(t, n)
 			}
 			return nil
 		}
@@ -110,7 +93,7 @@ func TestDeathsCountWhileSuccessesCannotBeStored(t *testing.T) {
 					case a.number == 1:
 						return errDown
 					case a.number == 2:
-						fillJobTable(t, x.Node(1))
+						simtest.FillJobTable(t, x.Node(1))
 					case a.planned >= 240:
 						deaths.Add(1)
 						return dies(ctx, a)
@@ -141,7 +124,7 @@ func TestDeathsCountOnceTheTableHasRoom(t *testing.T) {
 			defer closeAll()
 			j.work = func(ctx context.Context, a attempt) error {
 				if a.number == 1 {
-					fillJobTable(t, x.Node(1))
+					simtest.FillJobTable(t, x.Node(1))
 				}
 				return dies(ctx, a)
 			}
@@ -167,7 +150,7 @@ func TestUnstoredSuccessResetsTheCountOfDeaths(t *testing.T) {
 			case 1:
 				return errDown
 			case 2:
-				fillJobTable(t, x.Node(1))
+				simtest.FillJobTable(t, x.Node(1))
 			case 3, 5, 7:
 				return dies(ctx, a)
 			}
@@ -191,7 +174,7 @@ func TestForgottenJobWaitsForRoom(t *testing.T) {
 		defer j.start(eachMinute, nil, nodes...)()
 		advanceTo(70)
 		require.NoError(t, x.Node(1).Admin().ForgetJob(t.Context(), "report"))
-		fillJobTable(t, x.Node(1))
+		simtest.FillJobTable(t, x.Node(1))
 		advanceTo(130)
 		require.Contains(t, j.logged(), "until the table of jobs has room")
 		for i := range 3 {
@@ -213,7 +196,7 @@ func TestOptionalMarksMakeRoom(t *testing.T) {
 			return won && err == nil
 		}
 		const lent = 10
-		fillJobTable(t, n)
+		simtest.FillJobTable(t, n)
 		for i := range lent {
 			require.NoError(t, n.Admin().ForgetJob(ctx, fmt.Sprint("tenant/", i, "/0")))
 			require.True(t, isStored(fmt.Sprint("other/", i, cronmark.Loss)))

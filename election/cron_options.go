@@ -7,10 +7,11 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/jobs/cron"
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
+	"github.com/quorumlock/quorumlock/internal/routing"
 )
 
 // defaultDrain leaves time to record a run's outcome within the 10 s that app.Serve waits for its jobs.
-const defaultDrain = 8 * time.Second
+const defaultDrain = routing.DrainTimeout
 
 // Drain sets how much time a run that is in progress has to finish after the ctx of Cron has ended, as it does in a deploy.
 // The run keeps its lock meanwhile, and no further run is claimed. The loss of the lock still cancels the run at once.
@@ -22,7 +23,8 @@ func Drain(timeout time.Duration) Option { return func(c *config) { c.drain = &t
 
 // StartingDeadline makes Cron skip a run that cannot start within this time after its planned time, like
 // startingDeadlineSeconds of a Kubernetes CronJob. With [AtLeastOnce], no retry or repeat starts after the deadline either.
-// The deadline does not cancel a run that has started.
+// The deadline does not cancel a scheduled run that has started. A run that an operator has requested is canceled once a
+// scheduled run or a retry has waited behind it for half of the time that it had left.
 //
 // It must be at least a second. Allow a minute or more, so that a run survives a failover. Default: a run can start
 // until the next run is due.

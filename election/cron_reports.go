@@ -3,12 +3,15 @@ package election
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/door"
+	"github.com/quorumlock/quorumlock/internal/elections"
 	"github.com/quorumlock/quorumlock/internal/jobs/cron"
 	"github.com/quorumlock/quorumlock/internal/state/cronmark"
+	"github.com/quorumlock/quorumlock/internal/work"
 )
 
 // finalStatsLifetime is for how long a finished job's statistics show a lost run. The alert rules look back as far.
@@ -18,6 +21,42 @@ func (r *jobRunner) reportFailure(a cron.Attempt, err error) {
 	r.lastFailure = a
 	r.log.Error("run failed", "planned", cron.Time(a.Run), "attempt", a.Number, "err", err)
 	r.updateStats(func(s *quorumlock.JobStats) { s.Failures++ })
+	failure := work.RunFailure{
+		Planned: a.Run, Attempt: a.Number, At: r.now(), Owner: r.owner(), Error: shortText(err),
+		Previous: r.planner.Schedule.Previous(a.Run), Next: r.planner.Schedule.Next(a.Run),
+	}
+	r.history.change(func(h *work.History) {
+		h.Failure = failure
+		if isClaimed := !errors.Is(err, quorumlock.ErrTooManyJobs); isClaimed { // or another process may still make the run
+			r.offer(h, work.Runs{First: a.Run, Last: a.Run, MayHaveRun: mayHaveRun(err)})
+		}
+	})
+}
+
+// mayHaveRun reports whether a run that has failed with err may have done all its work.
+func mayHaveRun(err error) bool {
+	return errors.Is(err, errAbandoned) || errors.Is(err, errInterrupted) || errors.Is(err, quorumlock.ErrLost)
+}
+
+// offer lets an operator make up runs. A span of another schedule than the registered one could include a run that has succeeded.
+func (r *jobRunner) offer(h *work.History, runs work.Runs) {
+	if r.planner.HasOwnSchedule(&r.lastRecord) {
+		h.AddMissed(runs, r.planner.Schedule.Next)
+	}
+}
+
+func (r *jobRunner) removeMissed(h *work.History, run int64) {
+	h.RemoveMissed(r.planner.Schedule.Previous(run), run, r.planner.Schedule.Next(run))
+}
+
+func (r *jobRunner) owner() string { return door.Core(r.node).SessionManager().Owner }
+
+// markMadeUp records that a run which was lost has succeeded after all.
+func (r *jobRunner) markMadeUp(h *work.History, run int64) {
+	r.removeMissed(h, run)
+	if h.Failure.Planned == run {
+		h.Failure.IsMadeUp = true
+	}
 }
 
 // reportFinalFailure reports the last run that has failed with no retry left. Every process learns of such a run from the
@@ -44,8 +83,23 @@ func (r *jobRunner) reportFinalFailure(record *cron.Record, plan *cron.Plan) {
 func (r *jobRunner) reportMiss(m cron.Miss) {
 	r.reportMissLocally(m)
 	if m.Count > 0 {
-		r.losses.add(cron.Losses{SkippedAt: r.now()})
+		now := r.now()
+		r.losses.add(cron.Losses{SkippedAt: now})
+		r.history.change(func(h *work.History) { h.AddSkips(m.Count, elections.ShortErrorText(m.Cause), now) })
 	}
+}
+
+// reportMissUnderLock also offers the runs to an operator. Without the lock, a request may have made them up meanwhile.
+func (r *jobRunner) reportMissUnderLock(m cron.Miss) {
+	r.reportMiss(m)
+	offer := func(runs cron.Runs, isUncertain bool) {
+		if runs.Count > 0 {
+			missed := work.Runs{First: runs.First, Last: runs.Last, MayHaveRun: isUncertain}
+			r.history.change(func(h *work.History) { r.offer(h, missed) })
+		}
+	}
+	offer(m.Unknown, true)
+	offer(m.Runs, !m.IsCertain)
 }
 
 func (r *jobRunner) reportMissLocally(m cron.Miss) {
@@ -77,11 +131,6 @@ func (r *jobRunner) keepFinalStats() {
 	if hasLostRun {
 		r.env.Clock.AfterFunc(finalStatsLifetime, door.Jobs(r.node).Stats.Keep(r.name))
 	}
-}
-
-// showNextRun tells the dashboard the next planned time. JobStats.Due would not do, since it stays at a run that has failed.
-func (r *jobRunner) showNextRun(planned int64) {
-	door.Jobs(r.node).NextRuns.Update(r.name, func(next *time.Time) { *next = cron.Time(planned) })
 }
 
 func (r *jobRunner) updateStats(update func(*quorumlock.JobStats)) {

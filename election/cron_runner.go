@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
@@ -23,15 +24,18 @@ var errAbandoned = errors.New("it was claimed, and its process died or lost the 
 
 // A jobRunner holds the state of one call of Cron.
 type jobRunner struct {
-	node    *quorumlock.Node
-	env     *proc.Env
-	name    string
-	job     func(context.Context, time.Time, fencing.Token) error
-	log     *slog.Logger
-	planner cron.Planner
-	drain   time.Duration
-	queue   *jobQueue
+	node     *quorumlock.Node
+	env      *proc.Env
+	name     string
+	job      func(context.Context, time.Time, fencing.Token) error
+	log      *slog.Logger
+	planner  cron.Planner
+	drain    time.Duration
+	queue    *jobQueue
+	requests *jobRequests
+	history  *jobHistory
 
+	lastRecord  cron.Record   // as the last plan has read it
 	began       time.Duration // by the lease clock
 	lastFailure cron.Attempt  // the last attempt that this process has reported as failed
 	pendingRun  int64         // the run that was due or in progress at the last read of the record
@@ -65,6 +69,7 @@ func (r *jobRunner) loop(ctx context.Context) error {
 		if errors.Is(err, quorumlock.ErrTooManyJobs) && r.planner.WasRegistered() {
 			// The job's record was forgotten or lost. An error would end Cron in every process at once.
 			r.log.Error("the job cannot run until the table of jobs has room", "err", err)
+			r.requests.dropUpTo(math.MaxInt)
 			err = nil
 		}
 		if err != nil || next == 0 {
@@ -82,13 +87,17 @@ func (r *jobRunner) workUntilIdle(ctx context.Context) (next int64, err error) {
 	r.queue.reset()
 	for {
 		next = r.planner.Schedule.Next(r.now()) // before the plan, so that no run falls between the two
-		r.showNextRun(next)
-		plan, err := r.plan(ctx)
-		isIdle := plan == (cron.Plan{}) && !r.losses.hasNews()
-		if err != nil || isIdle {
+		r.requests.showSchedule(r.planner.Schedule, r.now())
+		plan, err := r.plan(ctx, 0 /* asOf */)
+		if err != nil {
 			return next, err
 		}
-		if r.losses.hasNews() || r.queue.shouldJoin(ctx, &plan) {
+		needsLock := r.losses.hasNews() || r.requests.isPending()
+		if isIdle := plan == (cron.Plan{}) && !needsLock; isIdle {
+			r.history.copy(ctx)
+			return next, nil
+		}
+		if needsLock || r.queue.shouldJoin(ctx, &plan) {
 			err = r.withLock(ctx)
 			r.queue.recordTurn()
 		} else {
@@ -102,10 +111,18 @@ func (r *jobRunner) workUntilIdle(ctx context.Context) (next int64, err error) {
 
 func (r *jobRunner) now() int64 { return door.Jobs(r.node).Clock() }
 
-// plan reads the job's record, which writes no log entry.
-func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
-	n := door.Core(r.node)
+func (r *jobRunner) readRecord(ctx context.Context) (cron.Record, error) {
 	registers, err := door.Jobs(r.node).RegistersOf(ctx, r.name)
+	if err != nil {
+		return r.lastRecord, err
+	}
+	agreed := r.now() - min(door.Core(r.node).ClockLead(), 0).Milliseconds()
+	return cron.RecordOf(r.name, r.withUnstored(registers), agreed), nil
+}
+
+// plan reads the job's record, which writes no log entry. asOf, unless it is 0, is a past time whose due run to plan.
+func (r *jobRunner) plan(ctx context.Context, asOf int64) (cron.Plan, error) {
+	record, err := r.readRecord(ctx)
 	if err != nil {
 		return cron.Plan{}, err
 	}
@@ -113,7 +130,8 @@ func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
 	if start := now - (r.env.LeaseClock() - r.began).Milliseconds(); cron.Time(start).Sub(cron.Time(r.planner.Start)).Abs() > clockCheckInterval {
 		r.planner.Start = start // at first, and after the clock was set
 	}
-	record := cron.RecordOf(r.name, r.withUnstored(registers), now-min(n.ClockLead(), 0).Milliseconds())
+	r.lastRecord = record
+	r.requests.dropUpTo(r.history.requestNumbers().Next() - 1)
 	r.showLosses(&record)
 	if succeeded := record.Succeeded.ClaimedAt; !succeeded.Equal(r.lastSuccess) {
 		r.lastSuccess = succeeded
@@ -125,8 +143,7 @@ func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
 		return cron.Plan{}, r.planner.Schedule.Err()
 	}
 	r.reportMiss(r.planner.Unrecorded(&record))
-	from, _ := n.ClusterStart()
-	plan, due := r.planner.Plan(&record, now, max(from.UnixMilli(), 0))
+	plan, due := r.planner.Plan(&record, min(cmp.Or(asOf, now), now), door.Jobs(r.node).ClaimsFrom())
 	r.updateStats(func(s *quorumlock.JobStats) {
 		s.Due, s.LastSuccess = cron.Time(due), cmp.Or(record.Succeeded.ClaimedAt, s.LastSuccess)
 	})
@@ -134,38 +151,48 @@ func (r *jobRunner) plan(ctx context.Context) (cron.Plan, error) {
 	return plan, r.planner.Schedule.Err()
 }
 
-// withLock makes at most one attempt, so that a retry goes to the next process in the queue.
+// withLock makes at most one attempt, so that a retry goes to the next process in the queue. An operator's request follows
+// that attempt.
 func (r *jobRunner) withLock(ctx context.Context) error {
-	hold, err := r.node.Acquire(ctx, r.name+cron.LockSuffix)
+	hold, err := r.acquire(ctx)
 	if err != nil {
 		return err
 	}
-	holdCtx, cancel := hold.Context(ctx)
-	defer cancel()
-	var result outcome
-	guard := newShutdownGuard()
-	defer func() { r.finish(ctx, hold, guard, result) }()
+	t := new(turn)
+	t.setHold(ctx, hold)
+	defer r.finish(ctx, t)
 
-	plan, err := r.awaitTurn(holdCtx)
+	plan, err := r.awaitTurn(t)
 	if err == nil {
-		err = guard.begin(ctx, r, hold)
+		err = r.attempt(ctx, t, &plan)
 	}
-	if err == nil {
-		result, err = r.attempt(ctx, hold, guard, &plan)
+	if err == nil && r.requests.isPending() {
+		err = r.serveRequest(ctx, t)
 	}
-	if err != nil {
-		return cmp.Or(hold.Err(), err)
+	// A loss explains the error. But a hold that continueTurn has handed over has ErrNotHeld, which would end Cron.
+	if ended := t.hold.Err(); err != nil && errors.Is(ended, quorumlock.ErrLost) {
+		return ended
 	}
-	return nil
+	return err
 }
 
 // awaitTurn returns a plan whose delays have passed. It waits under the job's lock, so that the other processes wait too.
-func (r *jobRunner) awaitTurn(ctx context.Context) (cron.Plan, error) {
+// An operator's request ends the wait, and the plan is then empty.
+func (r *jobRunner) awaitTurn(t *turn) (cron.Plan, error) {
+	ctx := t.held
 	var hasWarned, hasBackedOff bool
 	for {
-		plan, err := r.prepare(ctx)
+		plan, err := r.prepare(t, 0 /* asOf */)
+		mustWait := plan.NotBefore != 0 || plan.Backoff > 0 && !hasBackedOff
+		if err == nil {
+			r.history.save(ctx, t.hold)
+		}
 		switch {
 		case err != nil:
+		case !mustWait:
+			return plan, nil
+		case r.requests.isPending():
+			return cron.Plan{}, nil
 		case plan.NotBefore != 0:
 			until := cron.Time(plan.NotBefore)
 			if !hasWarned {
@@ -173,12 +200,10 @@ func (r *jobRunner) awaitTurn(ctx context.Context) (cron.Plan, error) {
 				r.log.Warn("the job is delayed, because processes keep dying while they run it. Once that is fixed, `quorumlock jobs forget` ends the delay", "until", until)
 			}
 			// Planning again also notices ForgetJob, with which an operator ends the delay.
-			err = r.sleep(ctx, min(until.Sub(cron.Time(r.now())), clockCheckInterval))
-		case plan.Backoff > 0 && !hasBackedOff:
-			hasBackedOff = true
-			err = r.sleep(ctx, plan.Backoff)
+			err = r.idle(ctx, min(until.Sub(cron.Time(r.now())), clockCheckInterval))
 		default:
-			return plan, nil
+			err = r.idle(ctx, plan.Backoff)
+			hasBackedOff = !r.requests.isPending()
 		}
 		if err != nil {
 			return plan, err
@@ -187,8 +212,9 @@ func (r *jobRunner) awaitTurn(ctx context.Context) (cron.Plan, error) {
 }
 
 // prepare carries out a plan up to its delays. Each report precedes the write that hides its cause from other processes.
-func (r *jobRunner) prepare(ctx context.Context) (cron.Plan, error) {
-	plan, err := r.plan(ctx)
+func (r *jobRunner) prepare(t *turn, asOf int64) (cron.Plan, error) {
+	ctx := t.held
+	plan, err := r.plan(ctx, asOf)
 	if err != nil {
 		return plan, err
 	}
@@ -196,13 +222,13 @@ func (r *jobRunner) prepare(ctx context.Context) (cron.Plan, error) {
 		if err := r.shareLosses(ctx); err != nil {
 			return plan, err
 		}
-		if err := r.endAbandoned(ctx, abandoned); err != nil {
+		if err := r.endAbandoned(t, abandoned); err != nil {
 			return plan, err
 		}
-		return r.prepare(ctx)
+		return r.prepare(t, asOf)
 	}
-	r.reportMiss(plan.Unexpected)
-	r.reportMiss(plan.Missed)
+	r.reportMissUnderLock(plan.Unexpected)
+	r.reportMissUnderLock(plan.Missed)
 	err = r.shareLosses(ctx)
 	if err == nil && plan.Adopted != 0 {
 		err = r.record(ctx, cronmark.Succeeded, plan.Adopted)
@@ -213,6 +239,9 @@ func (r *jobRunner) prepare(ctx context.Context) (cron.Plan, error) {
 	if err == nil && plan.Upcoming != (cron.Registration{}) {
 		err = r.record(ctx, cronmark.Upcoming, plan.Upcoming.Tick())
 	}
+	if hasRegistered := plan.Registration != (cron.Registration{}); err == nil && hasRegistered {
+		r.lastRecord, err = r.readRecord(ctx) // the history needs the new epoch
+	}
 	if err == nil && plan.TooLate.Run != 0 {
 		err = r.record(ctx, cronmark.Attempt, plan.TooLate.Tick())
 	}
@@ -220,7 +249,7 @@ func (r *jobRunner) prepare(ctx context.Context) (cron.Plan, error) {
 }
 
 // endAbandoned records the end of an attempt whose process has left no outcome.
-func (r *jobRunner) endAbandoned(ctx context.Context, a cron.Attempt) error {
+func (r *jobRunner) endAbandoned(t *turn, a cron.Attempt) error {
 	if isReported := a.Run == r.lastFailure.Run && a.Number == r.lastFailure.Number; !isReported {
 		cause := errAbandoned
 		if a.State == cron.Failed {
@@ -228,24 +257,8 @@ func (r *jobRunner) endAbandoned(ctx context.Context, a cron.Attempt) error {
 		}
 		r.reportFailure(a, cause)
 	}
-	return r.recordFailure(ctx, a, cron.Died)
-}
-
-// finish records the outcome of an attempt, if there was one, and gives up the job's lock.
-func (r *jobRunner) finish(ctx context.Context, hold *quorumlock.Hold, guard *shutdownGuard, result outcome) {
-	detached, stop := r.detach(ctx)
-	defer stop()
-	if err := r.recordOutcome(detached, result); err != nil {
-		r.log.Warn("the outcome of a run was not recorded", "planned", cron.Time(result.Run), "err", err)
-	}
-	guard.end()
-	// A rolling update will also stop the process that has waited longest, and so interrupt its retry.
-	if leavesRetry := ctx.Err() != nil && r.planner.AtLeastOnce && !result.succeeded; leavesRetry {
-		if err := handOverToNewest(detached, r.node, hold); err != nil {
-			r.log.Info("handover to the newest process failed", "err", err)
-		}
-	}
-	_ = hold.Release(detached) // it continues in the background
+	r.history.save(t.held, t.hold) // or it would seem to lack the attempt that the record gets next
+	return r.recordFailure(t.held, a, cron.Died)
 }
 
 // retry calls f until it returns an error that is not retryable, or nil.
@@ -276,6 +289,16 @@ func (r *jobRunner) detach(ctx context.Context) (detached context.Context, stop 
 	})
 }
 
+// detachUnder is like detach, but the context also ends with the hold.
+func (r *jobRunner) detachUnder(ctx context.Context, hold *quorumlock.Hold) (held context.Context, stop func()) {
+	detached, stopDetached := r.detach(ctx)
+	held, cancel := hold.Context(detached)
+	return held, func() {
+		cancel()
+		stopDetached()
+	}
+}
+
 // outlast returns a context that ends later than ctx. When ctx ends, it calls wait, and the new context ends when wait returns.
 func outlast(ctx context.Context, wait func(extended context.Context)) (extended context.Context, stop func()) {
 	extended, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
@@ -290,10 +313,11 @@ func outlast(ctx context.Context, wait func(extended context.Context)) (extended
 }
 
 // sleepUntil waits for a planned time, and a jitter without which the process with the fastest clock would get all runs.
+// An operator's request ends the wait.
 func (r *jobRunner) sleepUntil(ctx context.Context, planned int64) error {
 	for now := r.now(); now < planned; now = r.now() {
 		planned = min(planned, r.planner.Schedule.Next(now)) // the clock may have been set back
-		if err := r.sleep(ctx, min(cron.Time(planned).Sub(cron.Time(now)), clockCheckInterval)); err != nil {
+		if err := r.idle(ctx, min(cron.Time(planned).Sub(cron.Time(now)), clockCheckInterval)); err != nil || r.requests.isPending() {
 			return err
 		}
 	}
@@ -309,12 +333,21 @@ func (r *jobRunner) sleepAtMostUntil(ctx context.Context, d time.Duration, next 
 	if next != 0 && next-r.now() < d.Milliseconds() {
 		return r.sleepUntil(ctx, next)
 	}
-	return r.sleep(ctx, d)
+	return r.idle(ctx, d)
+}
+
+// idle is like sleep, but an operator's request ends it.
+func (r *jobRunner) idle(ctx context.Context, d time.Duration) error {
+	return r.sleepUnless(ctx, d, r.requests.arrived())
 }
 
 // sleep returns an error as soon as ctx ends or the node stops.
 func (r *jobRunner) sleep(ctx context.Context, d time.Duration) error {
-	if !r.env.Sleep(d, ctx.Done()) {
+	return r.sleepUnless(ctx, d, nil)
+}
+
+func (r *jobRunner) sleepUnless(ctx context.Context, d time.Duration, wake <-chan struct{}) error {
+	if !r.env.Sleep(d, ctx.Done(), wake) {
 		return door.Core(r.node).SessionManager().Err()
 	}
 	return ctx.Err()

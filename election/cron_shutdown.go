@@ -92,7 +92,7 @@ func (g *shutdownGuard) end() {
 // recordInterruption runs in a goroutine of Shutdown, so it must not change the runner. It leaves FailedMark to the next
 // holder of the lock, which then reports the attempt in a process that lives on.
 func (r *jobRunner) recordInterruption(ctx context.Context, a cron.Attempt) {
-	if !r.planner.AtLeastOnce {
+	if isClaimed := a.Run != 0; !r.planner.AtLeastOnce || !isClaimed {
 		return
 	}
 	_, err := r.raise(ctx, cronmark.Attempt, a.Ended(cron.Failed).Tick())

@@ -461,7 +461,8 @@ func TestManyJobsAreIdleAndSpread(t *testing.T) {
 		idle := entriesUntil(300)
 		cancel()
 		calls.Wait()
-		require.InDelta(t, entriesUntil(400), idle, float64(2*len(nodes)), "only the renewals of each process's session")
+		advanceTo(310) // the processes release the locks that have published their schedules
+		require.InDelta(t, entriesUntil(410), idle, float64(2*len(nodes)), "only the renewals of each process's session")
 		require.EqualValues(t, jobs, runs[0].Load()+runs[1].Load()+runs[2].Load())
 		for i := range runs {
 			require.Greater(t, runs[i].Load(), int64(jobs/8))

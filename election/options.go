@@ -79,7 +79,7 @@ func (c *config) apply(opts []Option) {
 
 // Value sets the text that is published with the campaign (the wait for the election's lock) and with each term (period
 // of leadership), such as the leader's address: at most quorumlock.MaxValueLen bytes of UTF-8. Term.SetValue changes it
-// for one term. The dashboard shows a lock as an election if its holder or a waiter publishes a value. Default: the
+// for one term. The dashboard shows a lock as an election if a waiter publishes a value, or else its only holder. Default: the
 // address of the election's router (see package router), or else the host name and the process ID.
 func Value(value string) Option {
 	return func(c *config) {

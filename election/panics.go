@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"reflect"
 	"runtime/debug"
+
+	"github.com/quorumlock/quorumlock/internal/elections"
 )
 
 // errGoexit is the result of a function that has called runtime.Goexit, as testing.T.Fatal does.
@@ -100,6 +102,14 @@ func withStack(log *slog.Logger, err error) *slog.Logger {
 		return log.With("stack", p.stack)
 	}
 	return log
+}
+
+// shortText returns the text of a job's error for the dashboard, without the stack of a panic.
+func shortText(err error) string {
+	if p, ok := errors.AsType[*panicError](err); ok {
+		err = p
+	}
+	return elections.ShortErrorText(err)
 }
 
 // withStackInText adds the stack to the text of err, a result of recovering, if it is a panic.

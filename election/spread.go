@@ -41,6 +41,8 @@ import (
 // If nearly all keys of a process keep failing while they work in another, the process gives them up until one works again.
 // A key that may kill its process waits before it starts, once two processes have died within a minute of starting it.
 //
+// Admin.RequestYield for the lock of a key moves the key to another process, and so does Admin.ForceRelease.
+//
 // Spread also accepts [Value], [Logger], [Grace], [OnIgnored] and [Watchdog].
 //
 // When ctx ends, each term continues until another process is ready to take the key, or for a second at most. Like
@@ -90,7 +92,7 @@ func (c *config) checkForSpread() error {
 	case c.preferNewest:
 		return check.Invalid("option", "PreferNewest", "is for Run: Spread prefers new processes by itself")
 	case c.acceptYield != nil:
-		return check.Invalid("option", "Yield", "is for Run: Spread would give the key back to the same process")
+		return check.Invalid("option", "Yield", "is for Run: Spread always moves a key on request")
 	case c.noRetry:
 		return check.Invalid("option", "NoRetry", "is for Run: return ErrStop to give up a key")
 	case cronErr != nil:

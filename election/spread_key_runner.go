@@ -9,6 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/routing"
 	"github.com/quorumlock/quorumlock/internal/spread"
+	"github.com/quorumlock/quorumlock/internal/work"
 )
 
 var errReturnedAtOnce = errors.New("it has returned nil at once, but must run until its context is canceled")
@@ -28,6 +29,7 @@ type keyRunner struct {
 
 	progress  atomic.Uint64 // of all terms
 	isPausing atomic.Bool
+	isEvicted atomic.Bool // an operator has asked for the key to move
 
 	firstTerm *Term           // until the first campaign
 	recovered <-chan struct{} // of the outage, as at the start of the last call
@@ -41,8 +43,15 @@ func (r *keyRunner) run() {
 		r.reportRefusal(err)
 		return
 	}
+	if err := r.runTerms(); r.isEvicted.Load() || errors.Is(err, quorumlock.ErrRevoked) {
+		r.leaveToOthers()
+	}
+}
+
+// runTerms returns why no further term follows.
+func (r *keyRunner) runTerms() (err error) {
 	if r.Deaths > 0 {
-		defer r.set.trials.begin(r.ctx, r.Claim, r.firstTerm, r.gate)()
+		defer r.set.trials.begin(r, r.firstTerm)()
 		defer r.end(nil)
 	}
 	loop := termLoop{campaigner: r, config: &r.set.config, log: r.set.log.With("key", r.Key), gate: r.gate, isKey: true}
@@ -50,7 +59,7 @@ func (r *keyRunner) run() {
 	defer func() {
 		if !hasReturned { // the function has called runtime.Goexit
 			loop.reportFailure(errGoexit)
-			r.pause(spread.PauseAfterRefusal)
+			r.pause(r.ctx, spread.PauseAfterRefusal)
 		}
 	}()
 	err = loop.run(r.ctx)
@@ -62,6 +71,15 @@ func (r *keyRunner) run() {
 	case errors.Is(err, quorumlock.ErrLost): // the next plan decides who gets the key
 	default:
 		r.reportRefusal(err)
+	}
+	return err
+}
+
+// leaveToOthers keeps this member from taking the key back at once. It has the fewest keys now, so the plan would choose it.
+func (r *keyRunner) leaveToOthers() {
+	r.clearFailure()
+	if r.set.othersAccept.Load() {
+		r.pause(r.set.running, spread.PauseAfterEviction)
 	}
 }
 
@@ -120,7 +138,7 @@ func (r *keyRunner) backOff(ctx context.Context, t *Term, delay time.Duration, f
 		r.set.failures.noteFailedCall(failedStart)
 		r.set.wake()
 		r.outlastsFailure = failureDuration(failedStart) + spread.RecoveryMargin
-		r.set.outage.backOff(held, delay, r.recovered)
+		r.set.states.backOff(held, r.Key, delay, func(ctx context.Context) { r.set.outage.backOff(ctx, delay, r.recovered) })
 	}
 	return context.Cause(held)
 }
@@ -136,10 +154,20 @@ func (r *keyRunner) countFailure() {
 
 func (r *keyRunner) setFailure(what string, err error) {
 	blamesMember := what == functionFailed && !r.FailsAnywhere
-	r.set.failures.set(r.Key, what, err, blamesMember)
+	r.fail(work.Failure{Problem: what}, err, blamesMember)
 }
 
-func (r *keyRunner) clearFailure() { r.set.failures.clear(r.Key) }
+// fail shows the key as failing until clearFailure is called.
+func (r *keyRunner) fail(failure work.Failure, err error, blamesMember bool) {
+	r.set.failures.set(r.Key, failure.Problem, err, blamesMember)
+	load, lastProgress := r.measure()
+	r.set.states.fail(r.Key, failure, err, load, lastProgress)
+}
+
+func (r *keyRunner) clearFailure() {
+	r.set.failures.clear(r.Key)
+	r.set.states.clearFailure(r.Key)
+}
 
 // reportRefusal reports a refused claim unless it has only lost a race, and then pauses.
 func (r *keyRunner) reportRefusal(err error) {
@@ -147,24 +175,34 @@ func (r *keyRunner) reportRefusal(err error) {
 	case r.ctx.Err() != nil, r.session.Err() != nil:
 	case errors.Is(err, quorumlock.ErrHeld), errors.Is(err, quorumlock.ErrQueueFull), errors.Is(err, quorumlock.ErrBusy),
 		errors.Is(err, quorumlock.ErrNoQuorum): // the node reports an outage once, and not for each key
-		r.pause(spread.PauseAfterRace)
+		r.pause(r.ctx, spread.PauseAfterRace)
 	default:
 		if errors.Is(err, quorumlock.ErrQuota) {
 			r.set.trials.makeRoom()
 		}
 		r.set.log.Warn("cannot take a key", "key", r.Key, "err", err)
 		r.setFailure("its lock is refused", err)
-		r.pause(spread.PauseAfterRefusal)
+		r.pause(r.ctx, spread.PauseAfterRefusal)
 	}
 }
 
 // pause keeps a runner that has no lock in its set, which prevents the next claim of the key.
-func (r *keyRunner) pause(d time.Duration) {
+func (r *keyRunner) pause(ctx context.Context, d time.Duration) {
 	r.isPausing.Store(true)
 	r.set.wake()
 	select {
 	case <-time.After(d):
 	case <-r.session.Done():
-	case <-r.ctx.Done():
+	case <-ctx.Done():
 	}
+}
+
+// measure returns the key's load, and the time of its last progress in this member.
+func (r *keyRunner) measure() (load float64, lastProgress time.Time) {
+	r.set.mu.Lock()
+	defer r.set.mu.Unlock()
+	if r.meter == nil {
+		return 0, time.Time{}
+	}
+	return r.meter.Load, r.meter.LastProgress(r.progress.Load(), time.Now())
 }

@@ -3,7 +3,9 @@ package election
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/spread"
+	"github.com/quorumlock/quorumlock/internal/work"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -22,6 +25,10 @@ type keySet struct {
 	failures *keyFailures
 	trials   *keyTrials
 	outage   *outage
+	states   *keyStates
+	running  context.Context // ends when the member begins to stop
+	// othersAccept says whether another member accepts keys, by the last plan.
+	othersAccept atomic.Bool
 	// startsWithLoad counts the keys that have brought a load from another member.
 	startsWithLoad atomic.Uint64
 
@@ -36,12 +43,12 @@ type keySet struct {
 }
 
 func newKeySet(call *spreadCall, lead func(context.Context, string, *Term) error) *keySet {
-	failures := &keyFailures{spreadCall: call}
 	return &keySet{
 		spreadCall: call,
 		lead:       lead,
-		failures:   failures,
-		trials:     newKeyTrials(call, failures),
+		failures:   &keyFailures{spreadCall: call},
+		trials:     newKeyTrials(call),
+		states:     &keyStates{spreadCall: call},
 		outage:     newOutage(call.maxBackoff),
 		runners:    make(map[string]*keyRunner),
 		holding:    make(map[*quorumlock.Session]int),
@@ -69,7 +76,8 @@ func (s *keySet) take(ctx context.Context, session *quorumlock.Session, claim sp
 func (s *keySet) remove(r *keyRunner) {
 	r.end(nil)
 	r.gate.Remove()
-	s.failures.clear(r.Key)
+	r.clearFailure()
+	s.states.remove(r.Key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.runners, r.Key)
@@ -142,6 +150,42 @@ func (s *keySet) giveUp(keys []string, cause error) {
 		if r := s.runners[key]; r != nil {
 			s.endLocked(r, cause)
 		}
+	}
+}
+
+// move follows an operator's request to yield the lock of a key.
+func (s *keySet) move(name string, request quorumlock.Audit) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := s.runners[strings.TrimPrefix(name, s.prefix)]
+	if r == nil || !r.isHolding {
+		return
+	}
+	log := s.log.With("key", r.Key, "by", request.By, "reason", request.Reason)
+	if !s.othersAccept.Load() {
+		log.Warn("a key stays in spite of a request, because no other process accepts keys")
+		return
+	}
+	log.Warn("a key moves on request")
+	r.isEvicted.Store(true)
+	s.endLocked(r, fmt.Errorf("%w: asked by %q: %q", errKeyMoves, request.By, request.Reason))
+}
+
+// answer publishes the state of the key that an operator's page has asked for, if this member knows it.
+func (s *keySet) answer(request quorumlock.Audit) {
+	question, isQuestion := work.ParseQuestion(request.Reason)
+	s.mu.Lock()
+	key, isListed := s.listed.Find(question.KeyHash)
+	r := s.runners[key]
+	isHolding := r != nil && r.isHolding
+	s.mu.Unlock()
+	switch {
+	case !isQuestion || !isListed:
+	case isHolding:
+		load, lastProgress := r.measure()
+		s.states.answer(key, false /* isOnlyListed */, load, lastProgress)
+	case question.IsFree:
+		s.states.answer(key, true /* isOnlyListed */, 0, time.Time{})
 	}
 }
 

@@ -83,7 +83,7 @@ func (k *keyLister) run(ctx context.Context) {
 			err = k.accept(keys, start)
 		}
 		k.report(err)
-		wait := time.Until(time.Now().Truncate(k.interval()).Add(k.interval()))
+		wait := spread.UntilMultiple(k.interval(), time.Now())
 		isWanted := k.isWanted
 		if err != nil {
 			wait = min(wait, spread.MaxListRetryDelay)

@@ -33,7 +33,7 @@ func (l *loadReport) update(local spread.Local, now time.Time) (load *spread.Loa
 		}
 	}
 	if isSampleDue {
-		l.sampleAt = now.Add(now.Truncate(spread.SampleInterval).Add(spread.SampleInterval).Sub(now)) // Truncate drops the monotonic time
+		l.sampleAt = now.Add(spread.UntilMultiple(spread.SampleInterval, now))
 	}
 	return l.current, l.sampleAt
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/spread"
+	"github.com/quorumlock/quorumlock/internal/work"
 )
 
 // The causes with which a spread ends a term.
@@ -44,9 +45,9 @@ func newSpreadLoop(call *spreadCall, keys func(context.Context) ([]string, error
 	l := &spreadLoop{
 		spreadCall: call,
 		lister:     newKeyLister(call, keys),
-		membership: newMembership(call),
 		keys:       newKeySet(call, lead),
 	}
+	l.membership = newMembership(call, l.keys.move)
 	l.watch = newSpreadWatch(call, l.membership)
 	l.reporter = &spreadReporter{spreadCall: call, membership: l.membership, keys: l.keys, loads: newLoadReport(l.keys)}
 	if len(call.health) > 0 {
@@ -60,6 +61,7 @@ func (l *spreadLoop) run(ctx context.Context) error {
 	// The terms, the watch and the membership outlast ctx, because a member that stops still hands over its keys.
 	background, stopBackground := context.WithCancel(context.WithoutCancel(ctx))
 	running, stop := context.WithCancelCause(ctx)
+	l.keys.running = running
 	var failure atomic.Pointer[error]
 	fail := func(err error) {
 		failure.CompareAndSwap(nil, &err)
@@ -77,6 +79,10 @@ func (l *spreadLoop) run(ctx context.Context) error {
 		l.membership.leave(ctx)
 	}()
 	defer door.Routes(l.node).AddSpread(l.prefix, l.lister.lookUp)()
+	defer l.keys.states.close()
+	questions := door.Publisher(l.node).NewValue(work.OfSpread.Lock(l.prefix), l.keys.answer)
+	questions.Set(work.Member)
+	defer questions.Set("")
 	defer context.AfterFunc(running, l.wake)()
 	defer context.AfterFunc(lifetimeOf(l.node), l.wake)()
 
@@ -164,6 +170,9 @@ func (l *spreadLoop) gatherChanges(ctx context.Context) {
 func (l *spreadLoop) step(ctx context.Context, now time.Time) (next time.Time) {
 	local, established := l.localState(now)
 	plan, isSynced := l.plan(local, now)
+	if isSynced {
+		l.keys.othersAccept.Store(plan.OthersAccept)
+	}
 	l.keys.giveUp(plan.GiveUp, cmp.Or(l.stopCause, errKeyMoves))
 	for _, claim := range plan.Take {
 		l.keys.take(ctx, l.session, claim)

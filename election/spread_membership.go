@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/spread"
 )
 
@@ -19,14 +20,15 @@ import (
 // process locks under the same prefix.
 type membership struct {
 	*spreadCall
+	onYield       func(name string, request quorumlock.Audit) // gets the requests to yield a lock of the session
 	report        atomic.Pointer[string]
 	reportChanged chan struct{}
 	current       atomic.Pointer[quorumlock.Session] // the last session, which may have ended
 	rejoinedAt    atomic.Pointer[time.Time]          // when a session last replaced one that was lost
 }
 
-func newMembership(call *spreadCall) *membership {
-	return &membership{spreadCall: call, reportChanged: make(chan struct{}, 1)}
+func newMembership(call *spreadCall, onYield func(string, quorumlock.Audit)) *membership {
+	return &membership{spreadCall: call, onYield: onYield, reportChanged: make(chan struct{}, 1)}
 }
 
 func (m *membership) lockName() string { return m.prefix + spread.LockSuffix }
@@ -91,7 +93,7 @@ func (m *membership) closeResumedSessions(ctx context.Context) {
 func (m *membership) joinAndStay(ctx context.Context) (err error) {
 	session := m.session()
 	if session == nil {
-		if session, err = m.node.OpenSession(ctx); err != nil {
+		if session, err = m.node.OpenSession(ctx, m.setOptions); err != nil {
 			return err
 		}
 		if m.current.Load() != nil {
@@ -118,6 +120,8 @@ func (m *membership) joinAndStay(ctx context.Context) (err error) {
 	m.sendReports(held, hold, published)
 	return cmp.Or(context.Cause(held), hold.Err())
 }
+
+func (m *membership) setOptions(o *session.SessionOptions) { o.OnYield = m.onYield }
 
 // sendReports publishes each new report until ctx or the hold ends.
 func (m *membership) sendReports(ctx context.Context, hold *quorumlock.Hold, published string) {

@@ -9,6 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/routing"
 	"github.com/quorumlock/quorumlock/internal/spread"
+	"github.com/quorumlock/quorumlock/internal/work"
 )
 
 // keyMayKill says in the node's warning why a key is failing.
@@ -18,7 +19,6 @@ const keyMayKill = "it may kill its process"
 // run for spread.TrialPeriod since.
 type keyTrials struct {
 	*spreadCall
-	failures *keyFailures
 
 	mu      sync.Mutex
 	records int                // the locks that are held for a spread.Record
@@ -28,8 +28,8 @@ type keyTrials struct {
 	refusedAt time.Time
 }
 
-func newKeyTrials(call *spreadCall, failures *keyFailures) *keyTrials {
-	return &keyTrials{spreadCall: call, failures: failures, refused: make(chan struct{})}
+func newKeyTrials(call *spreadCall) *keyTrials {
+	return &keyTrials{spreadCall: call, refused: make(chan struct{})}
 }
 
 // makeRoom is for a key that a quota has refused. A single death may have hit thousands of keys, and their records must not
@@ -49,8 +49,9 @@ func (k *keyTrials) room() (hasRoom bool, outOfRoom <-chan struct{}) {
 }
 
 // begin publishes the deaths of a key, and waits as long as they demand, or until the key's first term t has ended. The
-// trial then continues in the background. end must be called once ctx has ended.
-func (k *keyTrials) begin(ctx context.Context, claim spread.Claim, t *Term, gate *routing.Gate) (end func()) {
+// trial then continues in the background. end must be called once the runner's context has ended.
+func (k *keyTrials) begin(r *keyRunner, t *Term) (end func()) {
+	ctx, claim := r.ctx, r.Claim
 	wait := claim.Wait()
 	hasRoom, outOfRoom := k.room()
 	if wait > 0 {
@@ -70,7 +71,7 @@ func (k *keyTrials) begin(ctx context.Context, claim spread.Claim, t *Term, gate
 		}
 	}
 	remove := k.add(claim, hold != nil)
-	if wait > 0 && k.await(t, gate, claim, wait) {
+	if wait > 0 && k.await(r, t, wait) {
 		publish(spread.Record{Deaths: claim.Deaths, IsRunning: true, IsStarting: true})
 	}
 	var trial sync.WaitGroup
@@ -94,15 +95,16 @@ func (k *keyTrials) begin(ctx context.Context, claim spread.Claim, t *Term, gate
 	return trial.Wait
 }
 
-// await shows a key as failing while it waits. It reports whether the term has lasted that long.
-func (k *keyTrials) await(t *Term, gate *routing.Gate, claim spread.Claim, wait time.Duration) bool {
+// await shows a key as failing while it waits. It reports whether the term has outlasted the wait.
+func (k *keyTrials) await(r *keyRunner, t *Term, wait time.Duration) bool {
 	err := fmt.Errorf("%d processes have died soon after they started it, so it waits until %s. The log of a dead process may have the cause",
-		claim.Deaths, time.Now().Add(wait).UTC().Format("15:04:05 MST"))
-	k.log.Warn("a key may kill its process", "key", claim.Key, "err", err)
-	k.failures.set(claim.Key, keyMayKill, err, false /* blamesMember */)
-	defer k.failures.clear(claim.Key)
-	defer gate.BackOff(routing.Backoff{Until: time.Now().Add(wait), KeepsLock: true})()
-	return sleep(t.ctx, wait) == nil
+		r.Deaths, time.Now().Add(wait).UTC().Format("15:04:05 MST"))
+	k.log.Warn("a key may kill its process", "key", r.Key, "err", err)
+	r.fail(work.Failure{Problem: keyMayKill, Deaths: r.Deaths}, err, false /* blamesMember */)
+	defer r.clearFailure()
+	defer r.gate.BackOff(routing.Backoff{Until: time.Now().Add(wait), KeepsLock: true})()
+	r.set.states.backOff(t.ctx, r.Key, wait, func(ctx context.Context) { _ = sleep(ctx, wait) })
+	return t.Err() == nil
 }
 
 func (k *keyTrials) add(claim spread.Claim, hasRecord bool) (remove func()) {

@@ -24,8 +24,7 @@ const (
 	slowestFailure = 5 * time.Minute
 )
 
-// These phrases say in the node's warning why an election is failing. An election that all candidates have left has no
-// lock, so the dashboard would not show it without the warning.
+// These phrases say in the node's warning and on the dashboard why an election is failing.
 const (
 	functionFailed   = "its function has failed"
 	functionIsStuck  = "its function ignores that its term has ended"

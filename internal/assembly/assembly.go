@@ -8,6 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/jobs"
 	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/routing"
+	"github.com/quorumlock/quorumlock/internal/work"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
@@ -17,6 +18,7 @@ type Node struct {
 	jobs      *jobs.Registry
 	elections *elections.Reports
 	routes    *routing.Table
+	publisher *work.Publisher
 }
 
 // New completes the result of a function that opens a core.
@@ -24,7 +26,13 @@ func New(core *node.Node, err error) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Node{core: core, jobs: jobs.NewRegistry(core), elections: new(elections.Reports), routes: new(routing.Table)}, nil
+	if client, ok := core.Client(); ok {
+		work.CloseResumed(client.Manager.Resumed())
+	}
+	return &Node{
+		core: core, jobs: jobs.NewRegistry(core), elections: new(elections.Reports), routes: new(routing.Table),
+		publisher: work.NewPublisher(core.SessionManager()),
+	}, nil
 }
 
 // Core returns the part that knows locks and the cluster.
@@ -38,6 +46,9 @@ func (n *Node) Elections() *elections.Reports { return n.elections }
 
 // Routes returns the table that connects the terms of this process with its routers.
 func (n *Node) Routes() *routing.Table { return n.routes }
+
+// Publisher returns the part that tells all processes the state of this one's singletons, keys and jobs.
+func (n *Node) Publisher() *work.Publisher { return n.publisher }
 
 // Diagnose returns the status of all parts, and the cause of the health.
 func (n *Node) Diagnose() (locktype.Status, health.Report) {

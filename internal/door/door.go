@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/routing"
 	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/session/quota"
+	"github.com/quorumlock/quorumlock/internal/work"
 )
 
 // The root is initialized before any package that imports it, so a mistake here fails every test at its start.
@@ -34,6 +35,9 @@ func Elections(n *quorumlock.Node) *elections.Reports { return whole(n).Election
 
 // Routes returns the table that connects a node's terms with its routers.
 func Routes(n *quorumlock.Node) *routing.Table { return whole(n).Routes() }
+
+// Publisher returns the part of a node that tells all processes the state of its singletons, keys and jobs.
+func Publisher(n *quorumlock.Node) *work.Publisher { return whole(n).Publisher() }
 
 // Diagnose is like the node's Status, and also returns the cause of the health.
 func Diagnose(n *quorumlock.Node) (quorumlock.Status, health.Report) { return whole(n).Diagnose() }

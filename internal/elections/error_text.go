@@ -13,7 +13,7 @@ const (
 )
 
 // ShortErrorText returns the text of an application's error as one short, printable line. That text may have secrets, so it
-// belongs only in Status.Warnings, which no other process receives.
+// belongs only where the dashboard reads it: in Status.Warnings, and in the values of package work.
 func ShortErrorText(err error) string {
 	return truncateText(oneLine(truncateText(errorText(err), maxScannedText)), maxErrorText)
 }

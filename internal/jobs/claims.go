@@ -156,6 +156,12 @@ func (r *Registry) awaitPlannedTime(ctx context.Context, job string, planned tim
 	}
 }
 
+// ClaimsFrom returns the start of a cluster of instances in Unix milliseconds, and 0 in any other cluster.
+func (r *Registry) ClaimsFrom() int64 {
+	from, _ := r.core.ClusterStart()
+	return max(from.UnixMilli(), 0)
+}
+
 // Clock returns the wall clock time in Unix milliseconds, unless most other clocks are known to be behind it.
 func (r *Registry) Clock() int64 {
 	return r.manager.Clock.Now().Add(-max(r.core.ClockLead(), 0)).UnixMilli()

@@ -4,8 +4,6 @@
 package jobs
 
 import (
-	"time"
-
 	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/internal/pkg/namedstats"
 	"github.com/quorumlock/quorumlock/internal/session"
@@ -17,8 +15,6 @@ import (
 type Registry struct {
 	// Stats is the source of locktype.Stats.Jobs.
 	Stats namedstats.Table[locktype.JobStats]
-	// NextRuns has the next planned time of each job for which this process calls election.Cron. The cluster stores no schedules.
-	NextRuns namedstats.Table[time.Time]
 
 	core    *node.Node
 	manager *session.Manager

@@ -12,8 +12,8 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// An outboxItem is queued for sending to a client. It is either a complete frame, or notices (results of applied log
-// entries) that are merged with adjacent notices into one frame.
+// An outboxItem is queued for sending to a client. It is a complete frame, notices (results of applied log entries)
+// that are merged with adjacent notices into one frame, or the end of the connection.
 type outboxItem struct {
 	frame            []byte
 	encodedNotices   []byte              // encoded notices, for a client in another process
@@ -21,7 +21,7 @@ type outboxItem struct {
 	unencodedNotices []wire.Notice       // unencoded notices, for a client in this process
 	conflictNotice   *wire.Notice        // a single notice that a request found its lock held by others
 	conflictErr      *locktype.HeldError // the lock's holders, encoded into that notice's Detail when it is sent
-	closeErr         error               // if not nil, closes the connection after the frame is sent
+	closeErr         error               // if not nil, the reason to close the connection
 }
 
 const (
@@ -36,6 +36,13 @@ func (cc *clientConn) enqueueFrame(frame []byte) {
 	cc.srv.Mu.Lock()
 	defer cc.srv.Mu.Unlock()
 	cc.enqueueLocked(outboxItem{frame: frame})
+}
+
+// closeAfterOutbox closes the connection once all that is queued has been sent.
+func (cc *clientConn) closeAfterOutbox(cause error) {
+	cc.srv.Mu.Lock()
+	defer cc.srv.Mu.Unlock()
+	cc.enqueueLocked(outboxItem{closeErr: cause})
 }
 
 // enqueueNoticeLocked queues a copy of a notice for the client. The caller must hold srv.Mu.
@@ -158,11 +165,13 @@ func (cc *clientConn) sendItems(out []outboxItem) error {
 			o.unencodedNotices, o.count = []wire.Notice{*o.conflictNotice}, 1
 		}
 		switch {
+		case o.closeErr != nil:
+			return cmp.Or(flush(), o.closeErr)
 		case o.count == 0:
 			if err := flush(); err != nil {
 				return err
 			}
-			if err := cmp.Or(cc.sendFrame(o.frame), o.closeErr); err != nil {
+			if err := cc.sendFrame(o.frame); err != nil {
 				return err
 			}
 		case direct != nil && count == 0:

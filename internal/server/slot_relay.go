@@ -60,6 +60,21 @@ func startRelay(cc *clientConn, dial link.Dial, ended func(error)) {
 	mux.Consume(cc.stream, fromClient{r})
 }
 
+// sendToOwnerLocked sends a frame to the owner. An error ends the link. The caller must hold r.mu.
+func (r *relay) sendToOwnerLocked(frame []byte) error {
+	err := r.owner.Send(frame)
+	if err != nil {
+		r.linger()
+	}
+	return err
+}
+
+// linger waits until fromOwner has passed on the owner's last frames and closed the client's link. Those frames may say
+// why the owner hung up. It gives up after an election timeout, since the client may have stopped reading.
+//
+// No lease depends on this wait. To the client, it is the same as a delay in the network.
+func (r *relay) linger() { r.conn.srv.Sleep(r.conn.srv.ElectionTimeout, r.conn.ctx.Done()) }
+
 // fromClient is the mux.Consumer of a relay's frames from the client.
 type fromClient struct{ *relay }
 
@@ -95,7 +110,7 @@ func (r fromClient) Handle(frame []byte) (err error) {
 		err = r.relayQuery(frame)
 	} else if frame, err = cc.filterFrame(frame); err == nil {
 		r.mu.Lock()
-		err = r.owner.Send(frame)
+		err = r.sendToOwnerLocked(frame)
 		r.mu.Unlock()
 	}
 	if err != nil {
@@ -118,7 +133,7 @@ func (r *relay) relayQuery(frame []byte) error {
 		pending.cancel()
 		delete(r.authorizing, q.Number)
 	case q.Kind == protocol.QueryCancel, q.Kind == protocol.QueryAck:
-		return r.owner.Send(frame)
+		return r.sendToOwnerLocked(frame)
 	case pending != nil:
 		return fmt.Errorf("%w: duplicate query number", protocol.ErrMalformed)
 	case q.Service != nil:
@@ -161,7 +176,7 @@ func (r *relay) sendIfAuthorized(q *pendingQuery) {
 	case denial != nil:
 		r.conn.reply(protocol.Response{Number: q.Number, Rejection: protocol.RejectionFor(denial)})
 	default:
-		if err := r.owner.Send(protocol.JSONFrame(protocol.FrameQuery, q.Query)); err != nil {
+		if err := r.sendToOwnerLocked(protocol.JSONFrame(protocol.FrameQuery, q.Query)); err != nil {
 			r.conn.cancel(err)
 		}
 	}
@@ -218,6 +233,10 @@ func (r fromOwner) Handle(frame []byte) error {
 }
 
 func (r fromOwner) Ended(err error) {
+	if r.usedOutbox {
+		r.conn.closeAfterOutbox(err)
+		r.linger()
+	}
 	r.conn.cancel(err)
 	r.conn.wg.Done()
 }

@@ -178,7 +178,7 @@ func (m *Manager) enqueueRequest(s *Session, r AcquireArgs, wait bool) (h *Hold,
 		return nil, wake, unsent, err
 	}
 	h.session = s.ensureGroupSessionLocked(g)
-	m.stats.recordAcquire(&r)
+	s.statsLocked().recordAcquire(&r)
 	h.enqueueWithoutSendingLocked()
 	return h, wake, g.prepareSendLocked(), nil
 }

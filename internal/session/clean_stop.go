@@ -3,6 +3,7 @@ package session
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/holdctx"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
@@ -19,6 +20,23 @@ func (lr *lockRequest) isInUseLocked() bool {
 	}
 	set := lr.parentSetLocked()
 	return set != nil && set.isInUseLocked()
+}
+
+// LocksInUse returns the sorted names of the locks that this manager's sessions hold and still use.
+func (m *Manager) LocksInUse() (names []string) {
+	m.Mu.Lock()
+	for _, g := range m.groups {
+		for _, gs := range g.sessions {
+			for req := range gs.requests.all() {
+				if req.isInUseLocked() {
+					names = append(names, req.name)
+				}
+			}
+		}
+	}
+	m.Mu.Unlock()
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // endUseIfIdleLocked lets a clean stop go on once the hold is no longer in use.

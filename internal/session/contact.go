@@ -18,6 +18,27 @@ type contactSignal struct {
 	cancel   context.CancelFunc
 }
 
+// recordContact records the uptime at which the group is known to have a quorum. A poll shows that, and so does news that an
+// entry of this process was applied. Polls alone could miss a short contact, and would then add the next gap to the outage before it.
+func (g *Group) recordContact() { g.lastContact.Store(int64(g.manager.Uptime())) }
+
+func (g *Group) sinceContact() time.Duration {
+	return g.manager.Uptime() - time.Duration(g.lastContact.Load())
+}
+
+// PollSinceContact checks which groups are in contact with a quorum, and returns the longest time for which one has not been.
+// The result is accurate only if it is called regularly.
+func (m *Manager) PollSinceContact() (silence time.Duration) {
+	for _, g := range m.groups {
+		if m.backend.InContact(g.Index) {
+			g.recordContact()
+		} else {
+			silence = max(silence, g.sinceContact())
+		}
+	}
+	return silence
+}
+
 // ReportSilence takes the result of a periodic health check: the time since the node was last in contact with a quorum.
 // A silence counts as a loss of contact from UnreachableTimeout on, which is longer than a Raft election takes.
 func (m *Manager) ReportSilence(silence time.Duration) {

@@ -211,7 +211,7 @@ func (g *Group) rejectLocked(req *lockRequest, name string, cause lockfsm.Cause,
 		req.markDoneLocked()
 		return
 	}
-	g.manager.stats.recordRefusal(refusalOf(cause))
+	req.session.statsLocked().recordRefusal(refusalOf(cause))
 	switch cause {
 	case lockfsm.CauseHeld:
 		req.rejectLocked(src.heldError(req, name))

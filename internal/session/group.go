@@ -27,6 +27,7 @@ type Group struct {
 	registered       chan struct{} // closed once the Boot entry of this incarnation (run of the process) is applied
 	ready            chan struct{} // closed once this process may send requests
 	nextEarlyRenewal atomic.Int64  // the uptime before which RenewEarly does nothing
+	lastContact      atomic.Int64  // see recordContact
 
 	// Manager.Mu guards the fields below. It is acquired after the state machine's lock.
 	leader, term           uint64
@@ -139,6 +140,7 @@ func (g *Group) attemptContext() context.Context {
 }
 
 func (g *Group) markRegisteredLocked() {
+	g.recordContact()
 	if !proc.IsClosed(g.registered) {
 		close(g.registered)
 	}

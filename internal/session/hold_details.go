@@ -122,6 +122,9 @@ func (lr *lockRequest) notifyYieldLocked(r locktype.YieldRequest) {
 	default:
 	}
 	latest <- r
+	if onYield := lr.session.onYield; onYield != nil {
+		go onYield(lr.name, r.Audit)
+	}
 }
 
 func (d *holdDetails) yieldChan() chan locktype.YieldRequest {

@@ -107,7 +107,7 @@ func (m *Manager) checkLease(s *Session) {
 // Manager.Mu.
 func (m *Manager) notifyJeopardyLocked(s *Session, until time.Time) {
 	f := m.cfg.OnJeopardy
-	if f == nil {
+	if f == nil || s.isInternal {
 		return
 	}
 	if s.notifying {

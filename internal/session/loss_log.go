@@ -15,7 +15,7 @@ type lossLog struct {
 // levelOfLoss returns the level of the records about the loss of s. The fast tier logs the loss of a slot
 // itself, so the session that holds the slot stays quiet.
 func (s *Session) levelOfLoss() slog.Level {
-	if s.closesLast {
+	if s.closesLast || s.isInternal {
 		return slog.LevelDebug
 	}
 	return slog.LevelWarn
@@ -31,7 +31,7 @@ func (s *Session) logEndByClusterLocked(cause error) {
 // logLossLocked logs the loss of a single lock. A session that ends may have any number of locks, and gets one record.
 func (lr *lockRequest) logLossLocked(cause error) {
 	s := lr.session
-	if s.state != sessionOpen || s.closesLast {
+	if s.state != sessionOpen || s.levelOfLoss() == slog.LevelDebug {
 		return
 	}
 	m := s.manager

@@ -9,6 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/check"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
+	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/queue"
 )
 
@@ -133,6 +134,11 @@ type SessionOptions struct {
 	Remote     bool   // the code that uses its locks runs in another process
 	ClosesLast bool   // close it last at shutdown: its lock entitles this replica to serve a slot (a shard of the in-memory fast tier)
 	FirstLock  string // a lock name, in whose Raft group the session is opened first; "" for any group
+	IsInternal bool   // its locks are not the application's: no statistic, status or warning of this process counts them
+
+	// OnYield, unless it is nil, gets each request to yield one of the session's locks, in a goroutine of its own. A holder of
+	// thousands of locks then needs no goroutine for each.
+	OnYield func(name string, request locktype.Audit)
 }
 
 // unlimitedWaits is the value of Session.maxWaits that sets no limit.

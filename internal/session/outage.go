@@ -101,16 +101,6 @@ func (m *Manager) AllGroupsInContact() bool {
 	return !slices.ContainsFunc(m.groups, func(g *Group) bool { return !m.backend.InContact(g.Index) })
 }
 
-// PollSinceContact checks whether all groups are in contact with a quorum, and returns the time since a check last
-// succeeded. The result is accurate only if it is called regularly.
-func (m *Manager) PollSinceContact() time.Duration {
-	now := m.Uptime()
-	if m.AllGroupsInContact() {
-		m.lastContact.Store(int64(now))
-	}
-	return now - time.Duration(m.lastContact.Load())
-}
-
 // OutageError returns the ErrNoQuorum recorded by ExplainOutage or SetOutage, or else the plain ErrNoQuorum.
 func (m *Manager) OutageError() error {
 	if outage := cmp.Or(m.explanation.Load(), m.outage.Load()); outage != nil {

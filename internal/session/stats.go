@@ -23,6 +23,14 @@ type stats struct {
 	busiest   topk.Counter
 }
 
+// statsLocked returns the statistics that count the session's requests, or nil.
+func (s *Session) statsLocked() *stats {
+	if s.isInternal {
+		return nil
+	}
+	return s.manager.stats
+}
+
 // recordEntry records when a log entry arrived, so that the clock is read once for all its effects (results).
 func (s *stats) recordEntry() {
 	if s != nil {

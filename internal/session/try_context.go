@@ -3,8 +3,8 @@ package session
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
-	"time"
 )
 
 // A TryContext is the context of an acquire that does not wait in a queue. It ends with the caller's context, or once a
@@ -52,7 +52,8 @@ func (c *TryContext) watch() {
 	}
 	// The first test takes no lock. The second notices a quorum that has returned since the last health check.
 	timeout := m.UnreachableTimeout()
-	if m.Uptime()-time.Duration(m.lastContact.Load()) >= timeout && m.PollSinceContact() >= timeout {
+	isSilent := func(g *Group) bool { return g.sinceContact() >= timeout }
+	if slices.ContainsFunc(m.groups, isSilent) && m.PollSinceContact() >= timeout {
 		cancel(errContactLost)
 	}
 }

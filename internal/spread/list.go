@@ -131,6 +131,18 @@ func (l *List) Has(key string) bool {
 	return found
 }
 
+// Hash returns a number by which Find knows a key. Members of different releases exchange it.
+func Hash(key string) uint64 { return hashed(key).hash }
+
+// Find returns the listed key with a Hash.
+func (l *List) Find(hash uint64) (key string, ok bool) {
+	i, ok := slices.BinarySearchFunc(l.all(), hash, func(k hashedKey, hash uint64) int { return cmp.Compare(k.hash, hash) })
+	if !ok {
+		return "", false
+	}
+	return l.keys[i].key, true
+}
+
 // Without returns a list that lacks the given keys.
 func (l *List) Without(keys map[string]bool) *List {
 	if len(keys) == 0 {

@@ -30,6 +30,9 @@ type Meter struct {
 	intervals intervals // oldest first
 	openedAt  time.Time // when the current interval began
 	counted   uint64    // the key's units until then
+
+	lastUnits    uint64 // as LastProgress has last seen them
+	lastProgress time.Time
 }
 
 type interval struct {
@@ -52,6 +55,7 @@ func NewMeter(load float64, now time.Time) *Meter {
 //
 // A key that fails keeps its load. Otherwise a member whose keys fail would seem idle, and would get more keys.
 func (m *Meter) Sample(units uint64, isFailing bool, now time.Time) {
+	m.LastProgress(units, now)
 	switch open := now.Sub(m.openedAt); {
 	case open < SampleInterval/2: // a rate needs more time
 	case units != m.counted:
@@ -68,6 +72,14 @@ func (m *Meter) Sample(units uint64, isFailing bool, now time.Time) {
 			m.intervals = nil
 		}
 	}
+}
+
+// LastProgress takes in the units as Sample does, and returns when the meter has last seen them grow, or the zero time.
+func (m *Meter) LastProgress(units uint64, now time.Time) time.Time {
+	if units != m.lastUnits {
+		m.lastUnits, m.lastProgress = units, now
+	}
+	return m.lastProgress
 }
 
 func (m *Meter) add(latest interval) {

@@ -4,6 +4,11 @@ import "time"
 
 // This file has all durations of a spread, except those that a key shares with election.Run, such as its backoff.
 
+// UntilMultiple returns the time from now to the next multiple of an interval on the wall clock, when all members act together.
+func UntilMultiple(interval time.Duration, now time.Time) time.Duration {
+	return now.Truncate(interval).Add(interval).Sub(now)
+}
+
 // Members and the balance.
 const (
 	// NewFor and RestartedFor are how long a member is New or Restarted, before it is Established. With imbalancePatience,
@@ -61,6 +66,8 @@ const (
 	// view catches up. Other refusals, such as by a quota, are likely to last.
 	PauseAfterRace    = 250 * time.Millisecond
 	PauseAfterRefusal = 10 * time.Second
+	// PauseAfterEviction is how long a member leaves a key to the others after an operator has taken it away. They step in by then.
+	PauseAfterEviction = 10 * time.Second
 )
 
 // Keys that fail.
@@ -124,4 +131,6 @@ const (
 	// ReportInterval is the shortest time between two reports with the same state, and between two log lines. Each report is
 	// an entry in the cluster's log.
 	ReportInterval = time.Second
+	// AnswerLifetime is how long a member publishes the state of a key after an operator's page has asked for it.
+	AnswerLifetime = 30 * time.Second
 )

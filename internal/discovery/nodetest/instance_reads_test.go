@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -105,6 +106,45 @@ func TestStaleReadsOutliveTheHostedReplica(t *testing.T) {
 		d.AwaitHealthy(time.Minute)
 		d.Partition(in)
 		requireState(stale)
+	})
+}
+
+// The dashboard reads at the hosted replica. It must see no more and no less than through the client.
+func TestReadsThatPreferTheHostedReplicaAreNotStale(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.New(t, testcluster.Discover(3)).Up()
+		in, ctx := d.Voters()[1], protocol.PreferHosted(testenv.Within(t, 5*time.Minute))
+		list := func() (names []string, _ error) {
+			ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+			defer cancel()
+			for l, err := range in.List(ctx, "a/") {
+				if err != nil {
+					return nil, err
+				}
+				names = append(names, l.Name)
+			}
+			return names, nil
+		}
+		other := d.Voters()[0]
+		other.Hold("a/1")
+		require.NoError(t, in.Hold("a/own").Release(ctx))
+		names, err := list()
+		require.NoError(t, err)
+		require.Equal(t, []string{"a/1"}, names)
+
+		skipTo := pullEvents(ctx, t, in, "a/")
+		require.NoError(t, skipTo(quorumlock.EventSynced))
+		heal := d.Partition(in)
+		other.Hold("a/2")
+		names, err = list()
+		require.Error(t, err, "the replica has answered %q without a quorum", names)
+
+		heal()
+		require.NoError(t, skipTo(quorumlock.EventMissed))
+		require.NoError(t, skipTo(quorumlock.EventSynced))
+		names, err = list()
+		require.NoError(t, err)
+		require.Equal(t, []string{"a/1", "a/2"}, names)
 	})
 }
 

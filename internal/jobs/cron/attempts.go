@@ -11,6 +11,9 @@ const (
 	Begun  AttemptState = 0
 	Died   AttemptState = 1 // the next holder of the lock found no outcome
 	Failed AttemptState = 2 // the process recorded a failure itself, or its shutdown
+
+	// Requested is the state of an attempt that an operator has asked for. No outcome replaces it, so its run gets no retry.
+	Requested AttemptState = 3
 )
 
 // An Attempt is one call of a job's function. cronmark.Attempt holds the latest, unless that is a first attempt that has not failed.

@@ -11,6 +11,8 @@ type Miss struct {
 	Runs         // these were expected, and count as skipped
 	Unknown Runs // these precede all knowledge of the job, so they may have happened, or may never have been planned
 	Cause   error
+	// IsCertain says that the record proves that no process has begun any of Runs.
+	IsCertain bool
 }
 
 // The causes of missed runs.
@@ -24,7 +26,7 @@ var (
 
 // Unrecorded returns the runs that only this process can miss: a younger one has registered the job, and claimed a later run.
 func (p *Planner) Unrecorded(r *Record) Miss {
-	if !p.hasOwnSchedule(r) || r.isRegisteredAhead() {
+	if !p.HasOwnSchedule(r) || r.isRegisteredAhead() {
 		return Miss{}
 	}
 	return p.miss(max(p.Start, p.settled), min(r.Registration.Since, r.last()-1), cmp.Or(p.watchedSince, never), errUncertain)

@@ -1,6 +1,7 @@
 package cron
 
 import (
+	"errors"
 	"maps"
 	"slices"
 	"testing"
@@ -133,7 +134,7 @@ func TestMovedRunThatCannotStartAtOnce(t *testing.T) {
 	}
 	requireSkipped := func(t *testing.T, plan Plan, cause error) {
 		require.Zero(t, plan.Attempt)
-		require.Equal(t, Miss{Runs: Runs{at(fourOClock), at(fourOClock), 1}, Cause: cause}, plan.Missed)
+		require.Equal(t, Miss{Runs: Runs{at(fourOClock), at(fourOClock), 1}, Cause: cause, IsCertain: errors.Is(cause, ErrTooLate)}, plan.Missed)
 	}
 	restore := func(cluster *table) {
 		for mark, register := range cluster.registers {

@@ -78,7 +78,7 @@ func (p *Planner) Plan(r *Record, now, claimsFrom int64) (plan Plan, due int64) 
 	plan.Adopted, plan.Abandoned = p.unfinished(r)
 	succeeded := max(p.succeeded, plan.Adopted)
 
-	matches := p.hasOwnSchedule(r)
+	matches := p.HasOwnSchedule(r)
 	// In a rollout, the processes with the earlier schedule must not register it again.
 	plan.IsChanged = r.isRegistered() && !matches && p.matching == Registration{}
 	since, isComplete := p.expectedSince(r, matches, now)
@@ -188,6 +188,12 @@ type view struct {
 	isComplete      bool  // the record has all claims since then
 }
 
+// withProof sets IsCertain of runs that follow the last claim.
+func (v view) withProof(m Miss) Miss {
+	m.IsCertain = m.Count > 0 && v.isComplete && m.First > v.since && m.First >= v.claimsFrom
+	return m
+}
+
 // planAtMostOnce plans the latest run in (after, now], if it is certain that nobody has begun it.
 func (p *Planner) planAtMostOnce(plan *Plan, v view, after int64) {
 	latest := p.Schedule.latest(after, v.now)
@@ -220,13 +226,13 @@ func (p *Planner) planAtLeastOnce(plan *Plan, v view, after, succeeded int64) {
 // planFirstAttempt plans a run unless it is too late, and gives up the other runs in (after, run].
 func (p *Planner) planFirstAttempt(plan *Plan, v view, after, run int64) {
 	if p.IsTooLate(run, v.now) {
-		plan.Missed = p.miss(after, run, p.knownSince(v), ErrTooLate)
+		plan.Missed = v.withProof(p.miss(after, run, p.knownSince(v), ErrTooLate))
 		if plan.Missed.Count > 0 {
 			plan.TooLate = v.noAttempt(run)
 		}
 		return
 	}
-	plan.Missed = p.miss(after, run-1, p.knownSince(v), errReplaced)
+	plan.Missed = v.withProof(p.miss(after, run-1, p.knownSince(v), errReplaced))
 	plan.Claim = run
 	plan.Attempt = v.firstAttempt(run)
 }

@@ -50,10 +50,12 @@ type Record struct {
 	Attempt                    Attempt
 	Losses                     Losses
 	Registration, Upcoming     Registration
-	IsRestored                 bool // the Registration is from another cluster, which may have had later claims
+	Requested                  locktype.JobInfo // the register of the last requested run that was claimed
+	IsRestored                 bool             // the Registration is from another cluster, which may have had later claims
 
-	attempted locktype.JobInfo // the register of Attempt, with its run as the tick
-	limit     int64            // a later time is from a clock that was ahead
+	attempted    locktype.JobInfo // the register of Attempt, with its run as the tick
+	registeredAt int64            // when Registration was stored
+	limit        int64            // a later time is from a clock that was ahead
 }
 
 // RecordOf picks the record of a job from a list of registers. agreed is the time on which most clocks agree.
@@ -64,10 +66,13 @@ func RecordOf(job string, registers []locktype.JobInfo, agreed int64) Record {
 		case name != job:
 		case mark == cronmark.Schedule:
 			r.Registration, r.IsRestored = parseRegistration(register.Tick), register.Restored
+			r.registeredAt = register.ClaimedAt.UnixMilli()
 		case mark == cronmark.Upcoming:
 			r.Upcoming = parseRegistration(register.Tick)
 		case mark == cronmark.Loss:
 			r.Losses = parseLosses(register.Tick)
+		case mark == cronmark.Request:
+			r.Requested = register
 		case mark == cronmark.Succeeded:
 			r.Succeeded = register
 		case mark == cronmark.Failed:
@@ -106,6 +111,14 @@ func (r *Record) describe(name string) locktype.JobInfo {
 }
 
 func (r *Record) last() int64 { return r.Latest().Tick }
+
+// IsOfCron reports whether election.Cron has stored the record. Other schedulers only claim runs.
+func (r *Record) IsOfCron() bool { return r.isRegistered() }
+
+// HasPast reports whether a run of the job was ever lost or requested.
+func (r *Record) HasPast() bool {
+	return r.Failed.Tick != 0 || r.Losses != Losses{} || r.Requested.Name != ""
+}
 
 func (r *Record) isRegistered() bool { return r.Registration != Registration{} }
 

@@ -27,7 +27,7 @@ func (p *Planner) planRetry(plan *Plan, r *Record, now int64) {
 	nextRun := p.Schedule.Next(now)
 
 	isReplaced := nextRun != 0 && nextRun <= begin
-	if p.isExhausted(last) || isReplaced || p.IsTooLate(last.Run, begin) {
+	if p.isExhausted(last) || last.State == Requested || isReplaced || p.IsTooLate(last.Run, begin) {
 		return
 	}
 	plan.Attempt = Attempt{Run: last.Run, Number: min(last.Number+1, MaxAttempts), State: Begun, Deaths: last.Deaths}
@@ -85,8 +85,10 @@ func (p *Planner) FailedForGood(r *Record, plan *Plan) (run int64, at time.Time)
 // WhyGivenUp says why a run that has failed for good gets no retry.
 func (p *Planner) WhyGivenUp(r *Record, run int64) string {
 	next := p.Schedule.Next(run)
-	switch {
-	case p.isExhausted(r.attemptOf(run)):
+	switch last := r.attemptOf(run); {
+	case last.State == Requested:
+		return "an operator has requested it"
+	case p.isExhausted(last):
 		return "it has reached MaxAttempts"
 	case p.IsTooLate(run, cmp.Or(next, never)):
 		return "a retry would miss the StartingDeadline"

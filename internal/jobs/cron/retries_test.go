@@ -19,6 +19,7 @@ func TestAttemptsAreStoredInOrder(t *testing.T) {
 		{Run: at(1), Number: 1, State: Begun, Deaths: 1},
 		{Run: at(1), Number: 1, State: Died, Deaths: 2},
 		{Run: at(1), Number: 1, State: Failed, Deaths: 1},
+		{Run: at(1), Number: 1, State: Requested},
 		Attempt{Run: at(1), Number: MaxAttempts, Deaths: maxDeaths}.Ended(Died),
 		{Run: at(1) + 1},
 	} {
@@ -42,6 +43,7 @@ func TestRetryPlans(t *testing.T) {
 		"a record of 21f55865":               {number: 2},
 		"a record of 21f55865, at the limit": {planner: Planner{MaxAttempts: 1}},
 		"below the limit":                    {planner: Planner{MaxAttempts: 3}, last: Attempt{Number: 2, State: Failed}, number: 3},
+		"requested":                          {last: Attempt{Number: 1, State: Requested}},
 		"at the limit":                       {planner: Planner{MaxAttempts: 3}, last: Attempt{Number: 3, State: Failed}},
 		"too many to count":                  {last: Attempt{Number: MaxAttempts, State: Failed}, number: MaxAttempts},
 		"after the deadline":                 {planner: Planner{Deadline: time.Minute}},

@@ -51,8 +51,8 @@ func (p *Planner) upcomingAfter(since int64) upcoming {
 	return p.upcoming
 }
 
-// hasOwnSchedule reports whether the schedule in the record is this process's.
-func (p *Planner) hasOwnSchedule(r *Record) bool {
+// HasOwnSchedule reports whether the schedule in the record is this process's.
+func (p *Planner) HasOwnSchedule(r *Record) bool {
 	if r.hasUpcoming() && r.Upcoming != p.upcomingAfter(r.Upcoming.Since).Registration {
 		return false
 	}

@@ -19,9 +19,9 @@ import (
 	"github.com/quorumlock/quorumlock/app"
 	"github.com/quorumlock/quorumlock/election"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
+	"github.com/quorumlock/quorumlock/internal/work"
 )
 
 // A transcript collects text from several goroutines. As a Tracer, it collects what package tracing would export.
@@ -56,22 +56,6 @@ func (r *transcript) AcquireEnd(_ context.Context, a quorumlock.AcquireEnd) {
 		cancel()
 		r.add(context.Cause(held).Error())
 	})
-}
-
-type tappedConn struct {
-	net.Conn
-	traffic *transcript
-}
-
-func (c tappedConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
-	c.traffic.add(string(b[:n]))
-	return n, err
-}
-
-func (c tappedConn) Write(b []byte) (int, error) {
-	c.traffic.add(string(b))
-	return c.Conn.Write(b)
 }
 
 // failInEveryWay runs elections, spreads and a job that fail with err, until the test ends.
@@ -115,25 +99,14 @@ func failInEveryWay(t *testing.T, n *quorumlock.Node, err error) {
 	})
 }
 
-// An application's error may quote a password or a customer's data. The traffic between instances stands for all that
-// another process can learn: reports, lock values, and whatever a replica tells its clients.
-func TestErrorsOfElectionsStayInTheWarningsOfTheirProcess(t *testing.T) {
+// An application's error may quote a password or a customer's data. So it must stay out of the application's own
+// locks, which a client with narrow rights may read.
+func TestErrorsOfElectionsAreOnlyInWarningsAndPublishedStates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const private = "DE02120300000000202051"
-		var traffic, traces, probes transcript
+		var ownLocks, states, traces, probes transcript
 		d := testcluster.New(t, testcluster.Discover(3))
-		d.Configure = func(o *quorumlock.Options) {
-			platform := &probe.Overrides(o).Platform
-			dial := platform.Dial
-			platform.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-				conn, err := dial(ctx, address)
-				if err != nil {
-					return nil, err
-				}
-				return tappedConn{conn, &traffic}, nil
-			}
-			o.Tracer = &traces
-		}
+		d.Configure = func(o *quorumlock.Options) { o.Tracer = &traces }
 		leader, followers := d.Up().Roles()
 		failing, bystander := []*testcluster.Node{leader, followers[0]}, followers[1]
 		for _, n := range failing {
@@ -144,6 +117,14 @@ func TestErrorsOfElectionsStayInTheWarningsOfTheirProcess(t *testing.T) {
 			for range seconds {
 				simtest.Elapse(time.Second)
 				require.NotContains(t, bystander.Warnings(), private)
+				for lock, err := range bystander.List(quorumlock.AllowStale(t.Context()), "" /* prefix */) {
+					require.NoError(t, err)
+					seen := &ownLocks
+					if work.IsLock(lock.Name) {
+						seen = &states
+					}
+					seen.add(fmt.Sprintf("%+v", lock))
+				}
 				for _, n := range failing {
 					s := n.Status()
 					require.Contains(t, fmt.Sprint(s.Warnings), private)
@@ -163,13 +144,14 @@ func TestErrorsOfElectionsStayInTheWarningsOfTheirProcess(t *testing.T) {
 		heal()
 		observe(3)
 
+		require.True(t, states.has(private))
 		for what, c := range map[string]struct {
 			seen  *transcript
 			usual string // shows that the transcript is complete
 		}{
-			"the traffic": {&traffic, "a published value"},
-			"the traces":  {&traces, context.Canceled.Error()},
-			"the probes":  {&probes, "no majority: "},
+			"the locks":  {&ownLocks, "a published value"},
+			"the traces": {&traces, context.Canceled.Error()},
+			"the probes": {&probes, "no majority: "},
 		} {
 			require.True(t, c.seen.has(c.usual), "%s lack %q", what, c.usual)
 			require.False(t, c.seen.has(private), "the error is in %s", what)

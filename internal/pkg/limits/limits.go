@@ -75,6 +75,10 @@ const (
 	MinTTLElectionTimeouts = 5
 )
 
+// StateLockPrefix starts the names of the locks in which the library publishes the state of singletons, keys and jobs. No quota
+// counts them, or they would take the room of the work that they describe.
+const StateLockPrefix = "#work/"
+
 // QuotaBurst returns the effective burst of a rate quota: burst if it is set, and otherwise the rate rounded up.
 func QuotaBurst(rate float64, burst int) int {
 	if burst > 0 {

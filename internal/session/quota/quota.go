@@ -136,7 +136,7 @@ func (q *Set) match(account Account, longest int, names []string) []ruleMatch {
 // callers call it before they acquire the session manager's mutex, which keeps the cache miss on name out of the
 // critical section.
 func (q *Set) RuleOf(name string, names []string) uint16 {
-	if q == nil || len(names) > 1 || strings.HasPrefix(name, shard.OwnershipLockPrefix) { // the prefix of the internal locks
+	if q == nil || len(names) > 1 || strings.HasPrefix(name, shard.OwnershipLockPrefix) || strings.HasPrefix(name, limits.StateLockPrefix) {
 		return 0
 	}
 	return uint16(q.longestMatch(name) + 1)

@@ -16,6 +16,7 @@ const (
 	Succeeded = Prefix + "succeeded" // the planned time of the last run that succeeded
 	Failed    = Prefix + "failed"    // the planned time of the last run that failed
 	Attempt   = Prefix + "attempt"   // a cron.Attempt
+	Request   = Prefix + "request"   // the number of the last run that an operator has requested, from cron.RequestTick
 )
 
 // A job can run without its optional marks. Their suffixes end in Schedule, so that the releases that do not know them
@@ -32,7 +33,7 @@ func IsOptional(name string) bool {
 
 // marks begins with the optional marks, which Cut must try before Schedule. The registration is next: left over
 // alone, it would make all runs since then look missed.
-var marks = [...]string{Loss, Upcoming, Schedule, Attempt, Failed, Succeeded}
+var marks = [...]string{Loss, Upcoming, Schedule, Attempt, Failed, Succeeded, Request}
 
 // NamesOf returns the names of a job's marks in a list of registers, in the order in which to delete them.
 func NamesOf(job string, registers []locktype.JobInfo) (names []string) {

@@ -122,3 +122,42 @@ func TestTryAcquireWaitsForAClusterThatStarts(t *testing.T) {
 		require.NoError(t, (<-tried).Err)
 	})
 }
+
+// A new instance moves to its own replica just after its long wait for the cluster, and leaders change at that time too.
+func TestShortGapAfterALongWaitIsNoOutage(t *testing.T) {
+	const longWait = 10*time.Second + 100*time.Millisecond // ends just after a periodic health check
+	requireOutlastsGap := func(t *testing.T, n *quorumlock.Node, cut, heal func()) {
+		cut()
+		synctest.Wait()
+		tried := simtest.InBackground(func() (*quorumlock.Hold, error) { return n.TryAcquire(t.Context(), "tried") })
+		simtest.Elapse(1500 * time.Millisecond) // includes the next health check
+		heal()
+		require.NoError(t, (<-tried).Err)
+	}
+	t.Run("the start of a replica", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			s := simtest.NewLog(1, 3)
+			s.Cut(1)
+			nodes := s.OpenAll(t)
+			defer simtest.CloseAll(t, nodes)
+			simtest.Elapse(longWait)
+			s.Heal()
+			require.NoError(t, nodes[1].Ready(simtest.Soon(t)))
+			requireOutlastsGap(t, nodes[1], func() { s.Cut(1) }, s.Heal)
+		})
+	})
+	t.Run("an outage of a client", func(t *testing.T) {
+		simtest.RunWithClientsOf(t, 2, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
+			n := client()
+			require.NoError(t, n.Ready(simtest.Soon(t)))
+			cut, heal := func() { l.Cut() }, func() { l.Way.SetReachable(1) }
+			cut()
+			simtest.Elapse(longWait)
+			heal()
+			for group := range 2 {
+				simtest.Acquired(t, n, simtest.NameIn(n, group, "first"))
+			}
+			requireOutlastsGap(t, n, cut, heal)
+		})
+	})
+}
