@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/subtle"
@@ -10,9 +11,7 @@ import (
 	"io"
 	"mime"
 	"net/http"
-	"net/url"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
@@ -30,10 +29,12 @@ type Kind string
 const (
 	ForceRelease Kind = "force-release" // Admin.ForceRelease of Name and Token
 	ForceClose   Kind = "force-close"   // Admin.ForceClose of Session
-	RequestYield Kind = "request-yield" // Admin.RequestYield of Name
+	RequestYield Kind = "request-yield" // Admin.RequestYield of Name, which moves a key of a spread
 	Transfer     Kind = "transfer"      // Admin.TransferLeadership of Groups to Replica
 	Backup       Kind = "backup"        // Admin.Backup, streamed in the response; no page has a button for it
 	ForgetJob    Kind = "forget-job"    // Admin.ForgetJob of Name: deletes the record of a scheduled job's runs
+	RunJob       Kind = "run-job"       // runs the job Name of election.Cron once: now, or for the missed time Planned
+	Retry        Kind = "retry"         // ends the backoff of the singleton or the key Name
 	RaiseTokens  Kind = "raise-tokens"  // Admin.RaiseTokens; no page has a button for it
 	TakeLock     Kind = "take-lock"     // acquires the lock Name for an HTTP client; enabled by Options.MaxHolds
 
@@ -51,6 +52,7 @@ const (
 // actionKinds maps URL paths to actions. Read has no path of its own, and serveHold serves TakeLock.
 var actionKinds = map[string]Kind{string(ForceRelease): ForceRelease, string(ForceClose): ForceClose, string(RequestYield): RequestYield,
 	string(Transfer): Transfer, string(Backup): Backup, string(ForgetJob): ForgetJob, string(RaiseTokens): RaiseTokens,
+	string(RunJob): RunJob, string(Retry): Retry,
 	string(AddReplica): AddReplica, string(RemoveReplica): RemoveReplica, string(ReplaceReplica): ReplaceReplica}
 
 func (k Kind) changesMembers() bool {
@@ -64,12 +66,29 @@ var successMessages = map[string]string{
 	string(RequestYield): "The holders were asked to release the lock, and may ignore that. This page shows who holds it now.",
 	string(Transfer):     "Raft leadership was transferred.",
 	string(ForgetJob):    "The record of the job was deleted.",
+	string(RunJob):       "The run was requested. It starts when the job’s lock is free, and this page then shows its outcome.",
+	string(Retry):        "The backoff was ended. The state changes to running once a call has lasted about 10 s.",
+	keyMoves:             "The key was asked to move. It stays if no other process takes it. This page shows where it runs now.",
+
+	needless(ForceRelease): "The hold has already ended, perhaps through an earlier click. This page shows who holds the lock now.",
+	needless(ForceClose):   "The session has already ended, perhaps through an earlier click.",
+	needless(RequestYield): "The lock has already been released, so nobody was asked. This page shows who holds it now.",
+	needless(Retry):        "It no longer waits for a retry. This page shows its state.",
+	needless(ForgetJob):    "The record of the job is already gone, perhaps through an earlier click.",
 }
+
+// keyMoves is the "done" parameter after RequestYield from the page of a key.
+const keyMoves = "move"
+
+// needless returns the "done" parameter for an action whose target has already ended. A person has what they wanted then.
+// A program gets status 409.
+func needless(k Kind) string { return string(k) + "-needless" }
 
 // An Action is what a client requests: a change, or to read.
 type Action struct {
 	Kind    Kind
-	Name    string        // lock name for ForceRelease, RequestYield and TakeLock; job name for ForgetJob
+	Name    string        // lock name for ForceRelease, RequestYield, Retry and TakeLock; job name for ForgetJob and RunJob
+	Planned time.Time     // RunJob: the missed time, or zero for now
 	Token   fencing.Token // ForceRelease: the hold's fencing token
 	Session sessions.ID   // ForceClose
 	Replica uint64        // Transfer, AddReplica, RemoveReplica, ReplaceReplica
@@ -77,8 +96,19 @@ type Action struct {
 	Dead    uint64        // ReplaceReplica: the replica to replace
 	Address string        // AddReplica, ReplaceReplica
 
-	// Audit holds the name of the user, from Options.User or the request, and the reason.
+	// Audit holds the name of the user, from Options.User or the request, and the reason. Each has at most 256
+	// characters. The holder of a lock gets only the first quorumlock.MaxReasonLen bytes of each.
 	quorumlock.Audit
+
+	number int // RunJob: see api.Job.NextRequest
+}
+
+// lockName returns the lock that the action concerns, or "".
+func (a Action) lockName() string {
+	if a.Kind == ForgetJob || a.Kind == RunJob {
+		return ""
+	}
+	return a.Name
 }
 
 const (
@@ -104,46 +134,71 @@ func (h *handler) serveAction(resp *responder, kind Kind) error {
 	if err != nil {
 		return err
 	}
+	resp.lockName = a.lockName()
 	if err := h.opts.Authorize(resp.r, a); err != nil {
 		return &httpError{http.StatusForbidden, "Not allowed: " + err.Error()}
 	}
 	if kind == Backup {
-		return h.serveBackup(resp)
+		return h.serveBackup(resp, a)
 	}
-	ctx, cancel := context.WithTimeout(resp.r.Context(), actionTimeout)
+	// The action outlives a client that leaves, as a browser does at a second click. Otherwise its result would be unknown.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(resp.r.Context()), actionTimeout)
 	defer cancel()
-	done := api.Done{Done: string(kind)}
-	if kind == RaiseTokens {
-		var floor fencing.Token
-		floor, err = h.node.Admin().RaiseTokens(ctx, a.Audit)
-		done.Floor = floor.String()
-	} else {
-		err = h.perform(ctx, a)
-	}
+	done, err := h.performAndLog(ctx, a)
 	switch {
 	case kind.changesMembers() && errors.Is(err, quorumlock.ErrUnfinished):
 		// api.Done is also the response to an unfinished action. It is sent as JSON, which needs no page template.
 		resp.writePage(http.StatusAccepted, page{}, api.Done{Waiting: err.Error()})
-		return nil
+	case !resp.wantsJSON && errors.Is(err, quorumlock.ErrNotHeld) && successMessages[needless(kind)] != "":
+		resp.redirectAfter(a, needless(kind))
 	case err != nil:
 		return err
+	case resp.wantsJSON && done.Waiting != "":
+		resp.writePage(http.StatusAccepted, page{}, done)
 	case resp.wantsJSON:
 		resp.writePage(http.StatusOK, page{}, done)
-		return nil
+	default:
+		resp.redirectAfter(a, string(kind))
 	}
-	// Redirect to another page, so that a reload does not repeat the action.
-	target := "sessions"
-	switch {
-	case kind == Transfer:
-		target = "cluster?" + url.Values{"done": {string(kind)}}.Encode()
-	case kind == ForgetJob:
-		target = "jobs?" + url.Values{"done": {string(kind)}}.Encode()
-	case a.Name != "":
-		target = "lock?" + url.Values{"name": {a.Name}, "done": {string(kind)}}.Encode()
-	}
-	resp.w.Header().Set("Location", target)
-	resp.w.WriteHeader(http.StatusSeeOther)
 	return nil
+}
+
+func (h *handler) performAndLog(ctx context.Context, a Action) (done api.Done, err error) {
+	done.Done = string(a.Kind)
+	switch a.Kind {
+	case RunJob:
+		return h.runJob(ctx, a) // it does not log the requests that only wait for an outcome
+	case RaiseTokens:
+		var floor fencing.Token
+		floor, err = h.node.Admin().RaiseTokens(ctx, a.shortened().Audit)
+		done.Floor = floor.String()
+	default:
+		err = h.perform(ctx, a.shortened())
+	}
+	h.logAction(a, err)
+	return done, err
+}
+
+// redirectAfter leads to the page that shows the effect of an action, so that a reload does not repeat the action.
+// done is a key of successMessages.
+func (rs *responder) redirectAfter(a Action, done string) {
+	target := pageURL("sessions", "done", done)
+	switch {
+	case a.Kind == Transfer:
+		target = pageURL("cluster", "done", done)
+	case a.Kind == ForgetJob:
+		target = pageURL("jobs", "done", done)
+	case a.Kind == RunJob:
+		target = pageURL("job", "name", a.Name, "done", done, "number", strconv.Itoa(a.number))
+	case a.Kind == Retry:
+		target = pageURL("election", "name", a.Name, "done", done)
+	case done == string(RequestYield) && rs.r.Form.Has(keyMoves):
+		target = pageURL("election", "name", a.Name, "done", keyMoves)
+	case a.lockName() != "":
+		target = pageURL("lock", "name", a.Name, "done", done)
+	}
+	rs.w.Header().Set("Location", target)
+	rs.w.WriteHeader(http.StatusSeeOther)
 }
 
 func (h *handler) perform(ctx context.Context, a Action) error {
@@ -156,6 +211,8 @@ func (h *handler) perform(ctx context.Context, a Action) error {
 		return h.node.Admin().TransferLeadership(ctx, a.Replica, a.Groups...)
 	case ForgetJob:
 		return h.node.Admin().ForgetJob(ctx, a.Name)
+	case Retry:
+		return h.retry(ctx, a)
 	case AddReplica:
 		return h.node.Admin().AddReplica(ctx, a.Replica, a.Address)
 	case RemoveReplica:
@@ -163,8 +220,18 @@ func (h *handler) perform(ctx context.Context, a Action) error {
 	case ReplaceReplica:
 		return h.node.Admin().ReplaceReplica(ctx, quorumlock.Replacement{Dead: a.Dead, ID: a.Replica, Address: a.Address})
 	default:
-		return h.node.Admin().RequestYield(ctx, a.Name, a.Audit)
+		return h.requestYield(ctx, a)
 	}
+}
+
+// requestYield also records the request in the lock's history, since no watch reports it.
+func (h *handler) requestYield(ctx context.Context, a Action) error {
+	start := time.Now() // before the release that the request may cause
+	err := h.node.Admin().RequestYield(ctx, a.Name, a.Audit)
+	if err == nil {
+		h.history.recordYieldRequest(a, start)
+	}
+	return err
 }
 
 // parseAction parses the request body: a form, or a JSON object with the same fields.
@@ -212,10 +279,10 @@ func (h *handler) parseAction(w http.ResponseWriter, r *http.Request, kind Kind)
 		n, err = positiveField(fields, "token")
 		a.Token = fencing.Token(n)
 	}
-	if err == nil && (strings.TrimSpace(a.By) == "" || strings.TrimSpace(a.Reason) == "") {
-		err = badRequest("Your name (by) and a reason are required.")
+	if err == nil && kind == RunJob {
+		a.number, a.Planned, err = parseRun(fields)
 	}
-	return a, err
+	return a, cmp.Or(err, checkAudit(a.Audit))
 }
 
 func mediaType(r *http.Request) string {

@@ -29,6 +29,14 @@ const (
 
 func allowAll(*http.Request, Action) error { return nil }
 
+// bodyFor adapts JSON with the fields of all actions to one action. Only a run refuses the fields of the others.
+func bodyFor(kind, body string) string {
+	if Kind(kind) != RunJob {
+		return body
+	}
+	return regexp.MustCompile(`"(token|session|replica|dead|address)":"[^"]*",`).ReplaceAllString(body, "")
+}
+
 // Whatever is wrong with a request, nothing changes and the answer says what it was.
 //
 // In etcd's v3lock service, Unlock deletes any key, whoever holds it. Here force is a separate action that must be
@@ -38,7 +46,7 @@ func TestRefusedActionsChangeNothing(t *testing.T) {
 		hold := take(t, nodes[0], "refused")
 		session := url.QueryEscape(sessionOf(t, nodes[0], "refused"))
 		token := hold.Token().String()
-		good := `{"name":"refused","token":"` + token + `","session":"` + session + `","replica":"1","dead":"2","address":"127.0.0.1:1","by":"ann","reason":"test"}`
+		good := `{"name":"refused","token":"` + token + `","session":"` + session + `","replica":"1","dead":"2","address":"127.0.0.1:1","number":"1","by":"ann","reason":"test"}`
 		judged := 0
 		deny := func(*http.Request, Action) error { judged++; return errors.New("ann is not on duty") }
 		for _, c := range []struct {
@@ -71,7 +79,7 @@ func TestRefusedActionsChangeNothing(t *testing.T) {
 				if k.changesMembers() && strings.HasPrefix(c.what, "form") {
 					continue // see below
 				}
-				w := ask(h, http.MethodPost, "/"+kind, c.body, c.header...)
+				w := ask(h, http.MethodPost, "/"+kind, bodyFor(kind, c.body), c.header...)
 				require.Equal(t, c.status, w.Code, "%s: %s: %s", c.what, kind, w.Body)
 				require.Contains(t, w.Body.String(), c.says, "%s: %s", c.what, kind)
 				require.Equal(t, slices.Contains(c.header, asJSON), json.Valid(w.Body.Bytes()), "who sends JSON is answered in it: %s: %s", c.what, kind)

@@ -3,6 +3,7 @@ package dashboard
 import (
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"time"
 
@@ -11,7 +12,20 @@ import (
 
 // serveBackup streams a backup of the cluster. If the backup fails partway, the response is aborted, and
 // whoever reads the backup rejects the truncated data.
-func (h *handler) serveBackup(resp *responder) error {
+func (h *handler) serveBackup(resp *responder, a Action) error {
+	w := &deadlineWriter{w: resp.w, control: http.NewResponseController(resp.w)}
+	err := h.writeBackup(resp, w)
+	h.logAction(a, err)
+	if err != nil {
+		if w.started {
+			panic(http.ErrAbortHandler) // lets the client detect the truncation
+		}
+		resp.w.Header().Del("Content-Disposition")
+	}
+	return err
+}
+
+func (h *handler) writeBackup(resp *responder, w io.Writer) error {
 	ctx, cancel := context.WithTimeout(resp.r.Context(), pageLoadTimeout) // bounds only the wait in acquireScanPermit
 	release, err := h.acquireScanPermit(ctx)                              // a backup counts toward the limit on concurrent scans of all locks
 	cancel()
@@ -29,15 +43,7 @@ func (h *handler) serveBackup(resp *responder) error {
 	}
 	resp.w.Header().Set("Content-Type", api.BackupType)
 	resp.w.Header().Set("Content-Disposition", `attachment; filename="quorumlock.backup"`)
-	w := &deadlineWriter{w: resp.w, control: http.NewResponseController(resp.w)}
-	err = h.node.Admin().Backup(resp.r.Context(), w)
-	if err != nil {
-		if w.started {
-			panic(http.ErrAbortHandler) // lets the client detect the truncation
-		}
-		resp.w.Header().Del("Content-Disposition")
-	}
-	return err
+	return h.node.Admin().Backup(resp.r.Context(), w)
 }
 
 // A deadlineWriter extends the write deadline before each write, so that a slow client times out only if it stops

@@ -20,6 +20,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/origin"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
 // Options configure the dashboard. The zero value shows everything to callers on this machine, and allows no changes.
@@ -29,7 +30,8 @@ type Options struct {
 	// Authorize decides whether a client may perform an action. An error rejects the action with status 403, and the
 	// client sees the error's text. Authorize runs once before each change, after all other checks. It is also asked
 	// about [Read], for each request of a reader on another machine or behind a proxy. If it is nil, no client may change
-	// anything, and only clients on this machine may read.
+	// anything, and only clients on this machine may read. The node's logger gets a warning for each action that is
+	// allowed, other than Read.
 	Authorize func(*http.Request, Action) error
 	// User returns the name of a request's user. The name is reported to the lock holders that an action affects, and
 	// identifies the client for per-client limits. Default: users type their name with each action, and clients are
@@ -117,6 +119,9 @@ var pages = map[string]page{
 	"session":   {"session", "Session", (*handler).loadSession},
 	"busiest":   {"busiest", "Busiest", (*handler).loadBusiest},
 	"elections": {"elections", "Elections", (*handler).loadElections},
+	"election":  {"election", "Election", (*handler).loadElection},
+	"failing":   {"failing", "Failing", (*handler).loadFailing},
+	"job":       {"job", "Job", (*handler).loadJob},
 	"jobs":      {"jobs", "Jobs", (*handler).loadJobs},
 	"live":      {"live", "Live", (*handler).loadLiveEventsPage},
 }
@@ -201,26 +206,39 @@ func (h *handler) status() (s quorumlock.Status, inGrace bool) {
 }
 
 func (h *handler) servePage(resp *responder, p page) error {
-	s, inGrace := h.status()
-	ctx, cancel := context.WithTimeout(resp.r.Context(), pageLoadTimeout)
+	ctx, cancel := context.WithTimeout(protocol.PreferHosted(resp.r.Context()), pageLoadTimeout)
 	defer cancel()
-	switch {
-	case s.Health.Level != quorumlock.HealthNoMajority && !inGrace || lacksID(s):
-	case hasReplica(s):
-		resp.stale, ctx = true, context.WithValue(quorumlock.AllowStale(ctx), staleKey{}, true)
-	case !pagesServedBeforeID[resp.pageName] && resp.pageName != "live": // the read would only wait for its timeout
-		if inGrace {
-			return &httpError{http.StatusServiceUnavailable, "Nothing to show yet: " + s.Health.Summary + "."}
-		}
-		return &httpError{http.StatusServiceUnavailable, "No quorum: " + health.Parse(s.Health.Summary).Problem +
-			". Ask a replica for the last known state: this process has no replica."}
+	data, err := h.loadPage(ctx, resp, p)
+	if resp.stale && !isOutage(h.status()) { // the page would call the cluster healthy above the rows of the outage
+		resp.stale = false
+		data, err = h.loadPage(ctx, resp, p)
 	}
-	data, err := p.load(h, ctx, resp.r)
 	if err != nil {
 		return err
 	}
 	resp.writePage(http.StatusOK, p, data)
 	return nil
+}
+
+// isOutage reports whether a read would wait in vain for a quorum.
+func isOutage(s quorumlock.Status, inGrace bool) bool {
+	return (s.Health.Level == quorumlock.HealthNoMajority || inGrace) && !lacksID(s)
+}
+
+// loadPage returns the data of a page. In an outage that is the last known state, and loadPage sets resp.stale.
+func (h *handler) loadPage(ctx context.Context, resp *responder, p page) (any, error) {
+	switch s, inGrace := h.status(); {
+	case !isOutage(s, inGrace):
+	case hasReplica(s):
+		resp.stale, ctx = true, context.WithValue(quorumlock.AllowStale(ctx), staleKey{}, true)
+	case !pagesServedBeforeID[resp.pageName] && resp.pageName != "live": // the read would only wait for its timeout
+		if inGrace {
+			return nil, &httpError{http.StatusServiceUnavailable, "Nothing to show yet: " + s.Health.Summary + "."}
+		}
+		return nil, &httpError{http.StatusServiceUnavailable, "No quorum: " + health.Parse(s.Health.Summary).Problem +
+			". Ask a replica for the last known state: this process has no replica."}
+	}
+	return p.load(h, ctx, resp.r)
 }
 
 // deployment returns how the node takes part in its cluster, which the public API does not say.
@@ -299,6 +317,7 @@ type responder struct {
 	wantsJSON bool
 	pageName  string // name of the requested page
 	mayRead   bool   // the client may see pages
+	lockName  string // the lock that the requested action concerns, if any
 
 	stale bool // the data may be out of date
 }
@@ -313,11 +332,12 @@ func (rs *responder) writeError(err error) {
 		http.Error(rs.w, text, status)
 		return
 	}
-	rs.writePage(status, page{template: "error", title: http.StatusText(status)}, errorResponse{Error: text})
+	rs.writePage(status, page{template: "error", title: http.StatusText(status)}, errorResponse{Error: text, LockName: rs.lockName})
 }
 
 type errorResponse struct {
-	Error string `json:"error"`
+	Error    string `json:"error"`
+	LockName string `json:"-"`
 }
 
 func (rs *responder) writePage(status int, pg page, data any) {

@@ -105,7 +105,7 @@ var groups = regexp.MustCompile(`<span class="k">(\d+)</span>`)
 func TestEveryPageAsHTMLAndJSON(t *testing.T) {
 	withReplicas(t, 3, func(t *testing.T, nodes []*quorumlock.Node) {
 		hold := take(t, nodes[0], "pages/leader", quorumlock.Value("10.0.0.1:80"))
-		queue(t, nodes[1], "pages/leader")
+		queue(t, nodes[1], "pages/leader", quorumlock.Value("10.0.0.2:80"))
 		id := url.QueryEscape(hold.Name())
 		info, err := nodes[0].Describe(t.Context(), hold.Name())
 		require.NoError(t, err)

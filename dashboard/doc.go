@@ -3,23 +3,30 @@
 //
 //	mux.Handle("/quorumlock/", http.StripPrefix("/quorumlock", dashboard.New(node, dashboard.Options{})))
 //
-// The first page is an overview for the operator on call: health with the next step, where each singleton (election)
-// runs, the keys of each spread on each process, members, charts of the last hour, the longest waits, the blocking
-// sessions and recent events. The other pages show locks, searchable by name, owner or session and sorted by name,
-// wait, age or queue length; one lock with its holders, tokens, wait queue and history; sessions; the processes that
-// lock without running a replica; the application's leader elections, which are built on locks; jobs; the busiest
-// locks; and, on the Live page, lock events as they happen. To try it:
+// The first page is an overview for the operator on call. It begins with the keys, singletons and jobs that fail in any
+// process, and with the health and its next step. It then shows where each singleton runs, the keys of each spread, the
+// members, charts of the last hour, the longest waits and recent events. The other pages show:
+//
+//   - all keys and singletons that fail, and the state of each one
+//   - jobs, with their lost runs and their next run
+//   - the application's leader elections, which are built on locks
+//   - locks, searchable by name, owner or session, and each with its holders, tokens, wait queue and history
+//   - sessions, and the processes that lock without running a replica
+//   - the busiest locks, and lock events as they happen
+//
+// To try it:
 //
 //	go run ./examples/dashboard # then open http://127.0.0.1:7680/quorumlock/
 //
-// Each page shows when it was rendered and refreshes itself in place. If the server does not respond, the page shows a
-// warning. The pages work without JavaScript, on a phone, and in light and dark themes. Each page is also available as
+// Each page shows when it was rendered and refreshes itself in place every 4 s. After 10 s without an answer, it
+// says that it is stale.
+// The pages work without JavaScript, on a phone, and in light and dark themes. Each page is also available as
 // JSON: append .json to its path, or accept application/json and no HTML. All links are relative, so you can mount the
 // handler under any path.
 //
 // # Read access
 //
-// The pages show the names of locks and owners, and the last error of a failing election. A caller on this machine may
+// The pages show the names of locks and owners, and the last errors of singletons, keys and jobs. A caller on this machine may
 // read them, and so may the user of kubectl port-forward. A caller on another machine or behind a proxy may read only if
 // Options.Authorize allows the action [Read].
 //
@@ -34,9 +41,11 @@
 // # Actions
 //
 // Callers can only perform actions that Options.Authorize allows, and none if it is nil. It is called before each
-// forced release, forced session close, request that a holder release its lock, leadership transfer, deletion of a
-// scheduled job's record, and backup. Two further actions must also be enabled, and are then authorized in the same
-// way. Options.ChangeMembers enables membership changes. A positive Options.MaxHolds enables holding a lock for a
+// forced release, forced session close, request that a holder release its lock, leadership transfer, retry, run of a job,
+// deletion of a job's record, and backup. The node's logger gets a warning with the user and the reason of each.
+//
+// Two further actions must also be enabled, and are then authorized in the same way.
+// Options.ChangeMembers enables membership changes. A positive Options.MaxHolds enables holding a lock for a
 // caller, as described below.
 //
 // Cross-site requests are rejected by net/http's CrossOriginProtection. Forms must also carry a CSRF token that equals
@@ -54,7 +63,8 @@
 //
 // Every replica can serve the dashboard. The page of one lock costs one linearizable read. The pages of locks,
 // elections and a session scan all locks. At most two such scans run at once, and none delays the application of Raft
-// entries. A slow page is refreshed less often. Each open Live page is one reader of Node.Watch.
+// entries. Each open Live page is one reader of Node.Watch. The page of a key asks its process for the load, which takes two or
+// three Raft entries.
 //
 // The first page reads only the strict locks that have waiters or a value. It reads the whole fast tier if that has
 // waiters or at most 10,000 locks. The page waits two seconds for this scan, which then continues in the background.

@@ -17,9 +17,13 @@ import (
 const (
 	flushInterval     = 250 * time.Millisecond
 	maxEventsPerFlush = 50               // further events are only counted; EventLost (a holder lost its lock) has four times this limit
-	keepAliveInterval = 15 * time.Second // idle time after which a comment line keeps the connection alive
+	keepAliveInterval = 3 * time.Second  // idle time after which the stream shows that it is alive
 	writeTimeout      = 10 * time.Second // bounds a write to a client that does not read
 )
+
+// quietEvent tells a page that the server still runs. A script cannot see a comment line. The event has a type of its own
+// and an empty data field, so that a reader of the changes does not get it.
+const quietEvent = "event: quiet\ndata\n\n"
 
 // An eventFilter selects the events that the live page shows.
 type eventFilter struct {
@@ -99,7 +103,7 @@ func (b *eventBuffer) watch(ctx context.Context, h *handler, filter eventFilter)
 			return
 		}
 		owners.fillOwner(&e)
-		if filter.matchesOwnerAndKind(&e) {
+		if filter.matchesOwnerAndKind(&e) && !isHidden(e.Name, filter.Prefix) {
 			b.add(e)
 		}
 	}
@@ -179,7 +183,7 @@ func (h *handler) writeEvents(ctx context.Context, w http.ResponseWriter, buf *e
 			ok = send(encodeEvents(changes))
 			last = time.Now()
 		} else if time.Since(last) > keepAliveInterval {
-			ok = send(": quiet\n\n")
+			ok = send(quietEvent)
 			last = time.Now()
 		}
 		if err != nil {

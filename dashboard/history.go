@@ -219,19 +219,38 @@ func (h *history) recordChange(e quorumlock.Event) (ok bool) {
 		}
 	}
 	h.owners.fillOwner(&e)
-	if e.Name == "" { // a snapshot, synced or missed event, which concerns no single lock
+	if e.Name == "" || isHidden(e.Name, "" /* prefix */) { // a snapshot, synced or missed event concerns no single lock
 		return true
 	}
 	c := toAPIChange(e)
-	if h.changes = append(h.changes, c); len(h.changes) == 2*maxChanges {
-		h.changes = slices.Clone(lastN(h.changes, maxChanges))
-		h.completeSince = h.changes[0].At
-	}
+	h.addChangeLocked(c)
 	if e.Kind == quorumlock.EventLost {
 		h.recordNotableLocked(c)
 	}
 	h.changeBudget--
 	return h.changeBudget > 0
+}
+
+// recordYieldRequest records a request that this dashboard has sent.
+func (h *history) recordYieldRequest(a Action, at time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.addChangeLocked(api.Change{Kind: "yield", At: at, Name: a.Name, Cause: "requested by " + a.By + ": " + a.Reason})
+}
+
+// addChangeLocked inserts a change in the order of time. The caller must hold h.mu.
+func (h *history) addChangeLocked(c api.Change) {
+	i := len(h.changes)
+	for i > 0 && h.changes[i-1].At.After(c.At) {
+		i--
+	}
+	if h.changes = slices.Insert(h.changes, i, c); len(h.changes) < 2*maxChanges {
+		return
+	}
+	h.changes = slices.Clone(lastN(h.changes, maxChanges))
+	if !h.completeSince.IsZero() {
+		h.completeSince = h.changes[0].At
+	}
 }
 
 // An ownerCache maps sessions to the owner names seen in a watch. The event for a lost lock lacks the owner if the

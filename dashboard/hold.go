@@ -81,6 +81,7 @@ func (h *handler) authorizeHold(resp *responder, c *holdConn) error {
 		a.By = h.opts.User(resp.r)
 		c.owner = a.By + " (" + c.req.By + ")"
 	}
+	c.action = a
 	c.lease = time.Duration(c.req.Lease) * time.Millisecond
 	switch {
 	case a.Name == "":
@@ -111,6 +112,7 @@ type holdConn struct {
 	control *http.ResponseController
 	lines   *bufio.Scanner
 	req     api.HoldRequest
+	action  Action
 	owner   string        // shown as the owner of the client's session
 	lease   time.Duration // how long the client may rely on each "held" response
 
@@ -205,7 +207,11 @@ func (c *holdConn) serve(ctx context.Context) {
 	go c.readLoop(ctx)
 	acquireCtx, cancel := context.WithCancel(ctx)
 	granted := make(chan acquireResult, 1)
-	go func() { granted <- c.acquire(acquireCtx) }()
+	go func() {
+		res := c.acquire(acquireCtx)
+		c.h.logAction(c.action, res.err)
+		granted <- res
+	}()
 	final := c.run(granted, cancel)
 	if final.State != "" {
 		c.write(final)

@@ -3,9 +3,13 @@ package dashboard
 import (
 	"cmp"
 	"context"
+	"maps"
+	"regexp"
+	"slices"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
 	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/node"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -15,6 +19,46 @@ import (
 func (h *handler) instances(ctx context.Context) node.InstanceTable {
 	return door.Core(h.node).Instances(ctx)
 }
+
+// instanceNames names the instances by the numbers of their processes. A slot of the fast tier gives a process a number of
+// its own, which only that slot knows. So the owner of a session must tell the instance.
+func (h *handler) instanceNames(ctx context.Context, openSessions []quorumlock.SessionInfo) map[uint64]string {
+	table := h.instances(ctx)
+	byOwner := make(map[string]string)
+	for _, s := range openSessions {
+		if name := table.Names[s.Replica]; name != "" {
+			byOwner[s.Owner] = name
+		}
+	}
+	guesses := make(map[uint64]string)
+	for _, s := range openSessions {
+		owner := defaultOwner.FindStringSubmatch(s.Owner) // several instances may share any other owner
+		if owner == nil || table.Names[s.Replica] != "" {
+			continue
+		}
+		host := owner[1]
+		if name := byOwner[s.Owner]; name != "" {
+			guesses[s.Replica] = name
+		} else if slices.ContainsFunc(table.Rows, func(r exchange.Row) bool { return r.Name == host }) {
+			guesses[s.Replica] = host
+		}
+	}
+	if len(guesses) == 0 {
+		return table.Names
+	}
+	clients, err := h.node.Clients(ctx)
+	if err != nil {
+		return table.Names // the page is worth showing with numbers
+	}
+	for _, c := range clients {
+		delete(guesses, c.ID) // a remote client may run on the host of an instance
+	}
+	maps.Copy(table.Names, guesses)
+	return table.Names
+}
+
+// defaultOwner matches the default of Options.Owner: a host and a process ID.
+var defaultOwner = regexp.MustCompile(`^(.+)/\d+$`)
 
 // knownInstances asks no other instance, and so may name only this one and the members.
 func knownInstances(n *quorumlock.Node) node.InstanceTable {

@@ -163,3 +163,40 @@ func TestOutageBannerLeadsWithTheSilentInstances(t *testing.T) {
 		require.Equal(t, 1, strings.Count(text, "to bootstrap a new cluster"), "the details appear once")
 	})
 }
+
+func TestBannerNamesASilentNonVoter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := namedInstances(t, 4)
+		voters := c.Voters()
+		nonVoter := c.Except(voters...)[0]
+		require.NotContains(t, textOf(New(voters[0].Node, Options{}), "/"), "does not respond")
+		c.Crash(nonVoter)
+		<-time.After(10 * time.Second) // simulated
+		for _, n := range voters {
+			_, banner, _ := strings.Cut(get(New(n.Node, Options{}), "/").Body.String(), `id="health"`)
+			banner, _, _ = strings.Cut(banner, "</div>")
+			require.Contains(t, banner, podOf(nonVoter)+" does not respond")
+		}
+	})
+}
+
+func TestHolderOfAFastLockIsShownAsItsInstance(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, testcluster.Discover(3))
+		for _, n := range c.Nodes {
+			n.Options.Host, n.Options.Owner = podOf(n), podOf(n)+"/1"
+		}
+		c.Nodes[2].Options.Owner = "other-hostname/1"
+		c.Up()
+		<-time.After(reportsSettle)
+		c.Nodes[2].Hold("strict")
+		h := New(c.Nodes[0].Node, Options{})
+		for _, n := range c.Nodes[1:] {
+			name := n.Hold("fast/" + n.Name).Name()
+			holder := decoded[api.Lock](t, get(h, "/lock.json?name="+name)).Holders[0]
+			require.Equal(t, podOf(n), holder.InstanceName)
+			require.Equal(t, podOf(n), decoded[api.OneSession](t, get(h, "/session.json?id="+holder.Session)).InstanceName)
+		}
+		require.NotRegexp(t, `client \d`, textOf(h, "/sessions"))
+	})
+}

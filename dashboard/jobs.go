@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
@@ -10,69 +11,137 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/internal/door"
+	"github.com/quorumlock/quorumlock/internal/jobs/cron"
+	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/state/cronmark"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
-// loadJobs lists the scheduled jobs, each with its last claimed tick.
+// loadJobs lists the scheduled jobs.
 func (h *handler) loadJobs(ctx context.Context, r *http.Request) (any, error) {
 	prefix, after, limit, err := parsePaging(r, "prefix")
 	if err != nil {
 		return nil, err
 	}
-	infos, err := h.node.Jobs(ctx, prefix)
+	jobs, err := h.readRecords(ctx, prefix)
 	if err != nil {
 		return nil, err
 	}
-	v := jobsPage{Jobs: api.Jobs{Stale: usesStaleReads(ctx), Prefix: prefix, Limit: limit, After: after, Jobs: []api.Job{}}, SuccessMessage: successMessages[r.URL.Query().Get("done")]}
-	infos, v.Previous, v.Next = cutPage(infos, limit, func(i quorumlock.JobInfo) (string, bool) { return i.Name, i.Name > after })
-	now, names := time.Now(), h.instances(ctx).Names
-	for _, i := range infos {
-		job := toAPIJob(i, now)
-		job.InstanceName = names[i.Replica]
-		v.Jobs.Jobs = append(v.Jobs.Jobs, job)
+	v := jobsPage{Jobs: api.Jobs{Stale: usesStaleReads(ctx), Prefix: prefix, Limit: limit, After: after}, SuccessMessage: successMessages[r.URL.Query().Get("done")]}
+	jobs, v.Previous, v.Next = cutPage(jobs, limit, func(j job) (string, bool) { return j.Name, j.Name > after })
+	if v.Jobs.Jobs, err = h.addStates(ctx, jobs); err != nil {
+		return nil, err
 	}
-	h.describeReplicaClaimants(ctx, v.Jobs.Jobs)
-	h.describeClientClaimants(ctx, v.Jobs.Jobs)
-	nextRuns := &door.Jobs(h.node).NextRuns
-	for i, job := range v.Jobs.Jobs {
-		v.Rows = append(v.Rows, jobRow{Job: job, LastSuccess: infos[i].LastSuccess, NextRun: nextRuns.Get(job.Name)})
+	h.describeClaimants(ctx, v.Jobs.Jobs)
+	return v, nil
+}
+
+// loadJob loads the page of one job.
+func (h *handler) loadJob(ctx context.Context, r *http.Request) (any, error) {
+	q, err := parseQuery(r)
+	if err != nil {
+		return nil, err
+	}
+	j, err := h.readJob(ctx, q.Get("name"))
+	if err != nil {
+		return nil, err
+	}
+	jobs := []api.Job{j.Job}
+	h.describeClaimants(ctx, jobs)
+	v := jobPage{Job: jobs[0]}
+	if isUnclaimed := q.Get("number") == strconv.Itoa(v.NextRequest); isUnclaimed { // afterwards the page shows the run itself
+		v.SuccessMessage = successMessages[q.Get("done")]
 	}
 	return v, nil
 }
 
-// A jobRow is a job as the page shows it.
-type jobRow struct {
-	api.Job
-	LastSuccess time.Time
-	NextRun     time.Time // zero unless this process calls election.Cron for the job
+// readRecords returns the jobs with a prefix by name, with only what their records say.
+func (h *handler) readRecords(ctx context.Context, prefix string) ([]job, error) {
+	registers, err := door.Core(h.node).Reader().Jobs(ctx, prefix)
+	if err != nil {
+		return nil, err
+	}
+	byJob := make(map[string][]quorumlock.JobInfo)
+	for _, register := range registers {
+		name, _ := cronmark.Cut(register.Name)
+		byJob[name] = append(byJob[name], register)
+	}
+	var jobs []job
+	now := time.Now()
+	for _, info := range cron.FoldMarks(registers, prefix) {
+		jobs = append(jobs, job{Job: toAPIJob(info, now), record: cron.RecordOf(info.Name, byJob[info.Name], now.UnixMilli())})
+	}
+	return jobs, nil
 }
 
-// HasRun reports whether a run of the job has been claimed.
-func (j jobRow) HasRun() bool { return hasRun(j.Job) }
+// readJob returns one job with its state.
+func (h *handler) readJob(ctx context.Context, name string) (job, error) {
+	if name == "" || len(name) > quorumlock.MaxNameLen {
+		return job{}, badRequest("name must have 1 to %d bytes.", quorumlock.MaxNameLen)
+	}
+	jobs, err := h.readRecords(protocol.PreferOneJob(ctx), name)
+	switch {
+	case err != nil:
+		return job{}, err
+	case len(jobs) == 0 || jobs[0].Name != name:
+		return job{}, &httpError{http.StatusNotFound, fmt.Sprintf("No job named %.64q is recorded.", name)}
+	}
+	err = h.addState(ctx, &jobs[0])
+	return jobs[0], err
+}
 
-// IsDue reports whether the next run waits, for example for the end of an earlier one.
-func (j jobRow) IsDue() bool { return j.NextRun.Before(time.Now()) }
+func (h *handler) addStates(ctx context.Context, jobs []job) ([]api.Job, error) {
+	rows := make([]api.Job, len(jobs))
+	return rows, forEachConcurrently(ctx, len(jobs), func(ctx context.Context, i int) error {
+		err := h.addState(ctx, &jobs[i])
+		rows[i] = jobs[i].Job
+		return err
+	})
+}
 
-// Forgettable returns the jobs for which the page offers ForgetJob. Forgetting any other job could repeat its last run.
-func (p jobsPage) Forgettable() []jobRow {
-	return slices.DeleteFunc(slices.Clone(p.Rows), func(j jobRow) bool { return j.HasRun() && j.Ahead == 0 })
+// firstTroubledJobs returns the first few jobs that have trouble, and the number of all. Of very many, it counts some by their
+// records alone.
+func (h *handler) firstTroubledJobs(ctx context.Context) (first []api.Job, count int, err error) {
+	jobs, err := h.readRecords(ctx, "" /* prefix */)
+	if err != nil {
+		return nil, 0, err
+	}
+	now := time.Now()
+	jobs = slices.DeleteFunc(jobs, func(j job) bool { return !j.mayHaveTrouble(now) })
+	read := min(len(jobs), defaultLimit)
+	rows, err := h.addStates(ctx, jobs[:read])
+	if err != nil {
+		return nil, 0, err
+	}
+	rows = slices.DeleteFunc(rows, func(j api.Job) bool { return j.Trouble == "" })
+	return rows[:min(len(rows), failingRows)], len(rows) + len(jobs) - read, nil
+}
+
+// describeClaimants names the processes that have claimed the last runs.
+func (h *handler) describeClaimants(ctx context.Context, jobs []api.Job) {
+	names := h.instances(ctx).Names
+	for i, j := range jobs {
+		jobs[i].InstanceName = names[j.Replica]
+	}
+	h.describeReplicaClaimants(ctx, jobs)
+	h.describeClientClaimants(ctx, jobs)
 }
 
 func toAPIJob(i quorumlock.JobInfo, now time.Time) api.Job {
-	job := api.Job{
+	v := api.Job{
 		Name: i.Name, Tick: strconv.FormatInt(i.Tick, 10), Replica: i.Replica, Client: sessions.IsClient(i.Replica), ClaimedAt: i.ClaimedAt,
-		Skipped: i.Skipped, Failed: i.Failed, Running: i.Running, Restored: i.Restored,
+		Skipped: i.Skipped, Failed: i.Failed, Running: i.Running, Restored: i.Restored, LastSuccess: i.LastSuccess,
 	}
 	// Every tick that looks like a time is after this date, by less than the longest Duration.
 	base := time.Date(2001, 1, 1, 0, 0, 0, 0, time.UTC)
 	if d := i.Ahead(base); d > 0 {
-		job.Planned = base.Add(d)
+		v.Planned = base.Add(d)
 	}
 	// A tick that is a timestamp far in the future comes from a wrong clock, and blocks the job until then.
 	if ahead := i.Ahead(now); ahead > quorumlock.MaxTickAhead {
-		job.Ahead = ahead
+		v.Ahead = ahead
 	}
-	return job
+	return v
 }
 
 func hasRun(j api.Job) bool           { return j.Replica != 0 }

@@ -44,10 +44,11 @@ func TestStuckJobs(t *testing.T) {
 		v = decoded[api.Jobs](t, get(h, "/jobs.json?prefix=stuck/&after="+v.Next))
 		require.Len(t, v.Jobs, 1)
 		require.Zero(t, v.Jobs[0].Ahead)
-		page := get(h, "/jobs?prefix=stuck/").Body.String()
-		require.Contains(t, page, "stuck/&lt;b&gt;")
-		require.Equal(t, 1, strings.Count(page, "Forget job"))
-		require.NotContains(t, get(New(n, Options{}), "/jobs").Body.String(), "Forget job")
+		require.Contains(t, get(h, "/").Body.String(), "stuck/&lt;b&gt;")
+		page := get(h, "/job?name=stuck/<b>").Body.String()
+		require.Contains(t, page, "correct the clocks first")
+		require.Contains(t, page, "Forget job")
+		require.NotContains(t, get(New(n, Options{}), "/job?name=stuck/<b>").Body.String(), "Forget job")
 		w := ask(h, http.MethodPost, "/forget-job", `{"name":"stuck/<b>","by":"ann","reason":"clock"}`, "Content-Type", asJSON)
 		require.Equal(t, 200, w.Code, w.Body)
 		w = ask(h, http.MethodPost, "/forget-job", `{"name":"stuck/<b>","by":"ann","reason":"clock"}`, "Content-Type", asJSON)
@@ -189,20 +190,17 @@ func TestJobsShowTheLastSuccessAndTheNextRun(t *testing.T) {
 		}
 		time.Sleep(time.Until(midnight.Add(25 * time.Second)))
 
-		h := New(c.Node(1), Options{Authorize: allowAll})
-		_, page := shownJob(t, h, "report")
-		require.Regexp(t, `"Last success"[^>]*><time datetime="2026-01-01T00:00:1[01]Z"`, page)
-		require.Regexp(t, `"Next run"[^>]*><time datetime="2026-01-01T00:00:30Z"`, page)
-		require.NotContains(t, page, "Actions")
+		for _, id := range c.Replicas() { // only the first schedules the jobs
+			h := New(c.Node(id), Options{})
+			job, page := shownJob(t, h, "report")
+			require.WithinDuration(t, midnight.Add(10*time.Second), job.LastSuccess, time.Second)
+			require.Equal(t, midnight.Add(30*time.Second), job.NextRun)
+			require.Regexp(t, `"Last success"[^>]*><time datetime="2026-01-01T00:00:1[01]Z"`, page)
+			require.Regexp(t, `"Next run"[^>]*>in <time datetime="2026-01-01T00:00:30Z"`, page)
 
-		_, page = shownJob(t, New(c.Node(2), Options{}), "report")
-		require.Regexp(t, `"Last success"[^>]*><time datetime="2026-01-01T00:00:1[01]Z"`, page)
-		require.Contains(t, page, "unknown here")
-
-		job, page := shownJob(t, h, "trial")
-		require.Equal(t, api.Job{Name: "trial", Tick: "0"}, job)
-		require.Contains(t, page, "no run yet")
-		require.Regexp(t, `"Next run"[^>]*><time datetime="2026-01-01T01:00:00Z"`, page)
-		require.Contains(t, page, `action="forget-job?name=trial"`)
+			job, page = shownJob(t, h, "trial")
+			require.Equal(t, api.Job{Name: "trial", Tick: "0", Processes: 1, NextRun: midnight.Add(time.Hour), NextRequest: job.NextRequest}, job)
+			require.Contains(t, page, "no run yet")
+		}
 	})
 }

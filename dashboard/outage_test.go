@@ -1,9 +1,11 @@
 package dashboard
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"slices"
 	"strings"
@@ -101,6 +103,26 @@ func TestRecoveryIsARecentEvent(t *testing.T) {
 		awaitEvent(quorumlock.HealthNoMajority)
 		c.Heal()
 		awaitEvent(quorumlock.HealthOK)
+	})
+}
+
+func TestOutageThatEndsDuringALoadLeavesNoStaleRows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := bubbleCluster(t)
+		take(t, c.Node(2), "mailer", quorumlock.Value("a"))
+		h := newHandler(c.Node(1), Options{})
+		c.Isolate(1)
+		awaitHealth(t, c.Node(1), quorumlock.HealthNoMajority)
+		slow := pages["cluster"]
+		slow.load = func(h *handler, ctx context.Context, r *http.Request) (any, error) {
+			c.Heal()
+			awaitHealth(t, c.Node(1), quorumlock.HealthOK)
+			return h.loadOverview(ctx, r)
+		}
+		w := httptest.NewRecorder()
+		require.NoError(t, h.servePage(&responder{h: h, w: w, r: httptest.NewRequest("GET", "/cluster", nil), pageName: "cluster"}, slow))
+		require.Contains(t, w.Body.String(), "Healthy")
+		require.False(t, strings.Contains(w.Body.String(), "last state known"))
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
@@ -65,7 +66,15 @@ func (h *handler) loadOverview(ctx context.Context, r *http.Request) (any, error
 	canListLocks := usesStaleReads(ctx) || slices.Contains([]string{"ok", "degraded", "critical"}, v.Health)
 	if canListLocks {
 		slots := v.Slots // the survey may outlive this call
+		var states *electionStates
+		var failing sync.WaitGroup
+		failing.Go(func() { v.Failing, states = h.sumUpFailing(ctx) }) // never from the survey, which may be a minute old
 		v.surveyResult = h.surveys.get(ctx, func(ctx context.Context) (surveyResult, time.Duration) { return h.survey(ctx, slots) })
+		failing.Wait()
+		if states != nil {
+			v.Elections = slices.Clone(v.Elections) // other pages share the survey
+			states.addTo(v.Elections)
+		}
 		v.SkipsFastTier = skipsFastTier(countFast(slots))
 	}
 	v.News = h.history.recentEvents(maxEventsShown) // News is the API's name for the recent events

@@ -65,7 +65,7 @@ func TestElections(t *testing.T) {
 		require.Equal(t, []string{"vote/led", "vote/silent"}, elections("&all=1"))
 		require.NoError(t, nodes[0].Admin().ForceRelease(ctxOf(t), led.Name(), led.Token(), quorumlock.Audit{By: "ann", Reason: "stuck"}))
 		require.Equal(t, []string{"vote/led"}, elections(""))
-		require.Contains(t, get(h, "/elections?prefix=vote/").Body.String(), `<span class="badge bad">none</span>`)
+		require.Contains(t, get(h, "/elections?prefix=vote/").Body.String(), `<span class="badge bad">no leader</span>`)
 	})
 }
 

@@ -70,6 +70,12 @@ func stringParam(q url.Values, key string) (string, error) {
 	return s, nil
 }
 
+// findParam returns the search text. It drops the spaces around it, which copying or a phone's keyboard adds.
+func findParam(r *http.Request) (string, error) {
+	text, err := stringParam(r.URL.Query(), "find")
+	return strings.TrimSpace(text), err
+}
+
 // parsePaging parses the parameters that all list pages share: a filter, whose query key is filterKey, the "after"
 // cursor and the page size.
 func parsePaging(r *http.Request, filterKey string) (filter, after string, limit int, err error) {
@@ -163,7 +169,7 @@ func (h *handler) loadCluster(ctx context.Context) clusterPage {
 	if hasQuorum {
 		fillCounts(&v, openSessions, clients)
 	}
-	return clusterPage{Cluster: v, Locks: countLocks(s, slots...), HealthBanner: healthOf(s)}
+	return clusterPage{Cluster: v, Locks: countLocks(s, slots...), HealthBanner: healthOf(s), hasQuorum: hasQuorum}
 }
 
 // knownVoters returns the voters that this node knows without asking a quorum.
@@ -275,16 +281,25 @@ func (h *handler) loadLock(ctx context.Context, r *http.Request) (any, error) {
 	v := lockPage{Lock: toAPILock(info, from, maxWaitersShown), SuccessMessage: successMessages[q.Get("done")], YieldRequested: q.Get("done") == string(RequestYield)}
 	v.Stale = usesStaleReads(ctx)
 	v.Changes, v.ChangesSince = h.history.lockChanges(info.Name, maxChangesShown)
-	names := h.instances(ctx).Names
-	for i, w := range v.Waiters {
-		v.Waiters[i].InstanceName = names[w.Replica]
+	if v.Tier == "strict" {
+		states, err := h.readStatesOf(ctx, info.Name)
+		if err != nil {
+			return nil, err
+		}
+		rows := []api.Lock{v.Lock}
+		states.addTo(rows)
+		v.Election = rows[0].Election
 	}
-	if len(v.Holders) == 0 {
+	if len(v.Holders)+len(v.Waiters) == 0 {
 		return v, nil
 	}
 	openSessions, err := h.node.Sessions(ctx)
 	if err != nil {
 		return nil, err
+	}
+	names := h.instanceNames(ctx, openSessions)
+	for i, w := range v.Waiters {
+		v.Waiters[i].InstanceName = names[w.Replica]
 	}
 	waits := make(map[string]int)
 	for _, i := range openSessions {
@@ -301,6 +316,7 @@ func (h *handler) loadSessions(ctx context.Context, r *http.Request) (any, error
 	if err != nil {
 		return nil, err
 	}
+	owner = strings.TrimSpace(owner) // as in findParam
 	var last sessions.ID
 	if after != "" {
 		if last, err = parseSessionID(after); err != nil {
@@ -311,7 +327,7 @@ func (h *handler) loadSessions(ctx context.Context, r *http.Request) (any, error
 	if err != nil {
 		return nil, err
 	}
-	names := h.instances(ctx).Names
+	names := h.instanceNames(ctx, openSessions)
 	matches := slices.DeleteFunc(openSessions, func(i quorumlock.SessionInfo) bool {
 		return !strings.Contains(i.Owner, owner) && i.ID.String() != owner && names[i.Replica] != owner
 	})
@@ -320,7 +336,7 @@ func (h *handler) loadSessions(ctx context.Context, r *http.Request) (any, error
 	for _, i := range page {
 		v.Sessions = append(v.Sessions, toAPISession(i, names))
 	}
-	return v, nil
+	return sessionsPage{Sessions: v, SuccessMessage: successMessages[r.URL.Query().Get("done")]}, nil
 }
 
 // loadClients lists the clients: the processes that lock through a replica instead of running one.
@@ -329,6 +345,7 @@ func (h *handler) loadClients(ctx context.Context, r *http.Request) (any, error)
 	if err != nil {
 		return nil, err
 	}
+	owner = strings.TrimSpace(owner) // as in findParam
 	var last uint64
 	if after != "" {
 		if last, err = strconv.ParseUint(after, 10, 64); err != nil {
@@ -368,7 +385,7 @@ func (h *handler) loadSession(ctx context.Context, r *http.Request) (any, error)
 	if at < 0 {
 		return nil, &httpError{http.StatusNotFound, "Session " + id.String() + " was not found: it has ended or never existed. A session for unreplicated locks (fast/...) is listed only while it holds or waits for one."}
 	}
-	v := sessionPage{OneSession: api.OneSession{Stale: usesStaleReads(ctx), Session: toAPISession(openSessions[at], h.instances(ctx).Names), Held: []api.Lock{}, Waited: []api.Lock{}}, SuccessMessage: successMessages[q.Get("done")]}
+	v := api.OneSession{Stale: usesStaleReads(ctx), Session: toAPISession(openSessions[at], h.instanceNames(ctx, openSessions)), Held: []api.Lock{}, Waited: []api.Lock{}}
 	if v.Holds+v.Waits == 0 {
 		return v, nil
 	}

@@ -9,6 +9,8 @@ import (
 	"io"
 	"io/fs"
 	"maps"
+	"math"
+	"net/http"
 	"net/url"
 	"regexp"
 	"slices"
@@ -32,7 +34,7 @@ var staticETag = hashStaticFiles()
 
 func parseTemplates(stale bool) map[string]*template.Template {
 	layout := template.New("layout.html").Funcs(templateFuncs).Funcs(template.FuncMap{"stale": func() bool { return stale }})
-	layout = template.Must(layout.ParseFS(templateFS, "templates/layout.html", "templates/parts.html"))
+	layout = template.Must(layout.ParseFS(templateFS, "templates/layout.html", "templates/parts.html", "templates/work.html"))
 	names := append(slices.Collect(maps.Keys(pages)), "error")
 	all := make(map[string]*template.Template, len(names))
 	for _, name := range names {
@@ -43,8 +45,9 @@ func parseTemplates(stale bool) map[string]*template.Template {
 
 func hashStaticFiles() string {
 	sum := sha256.New()
-	for _, name := range []string{"style.css", "live.js", "renew.js", "icon.svg"} {
-		body, err := fs.ReadFile(static, "static/"+name)
+	names, _ := fs.Glob(static, "static/*") // the pattern is valid
+	for _, name := range names {
+		body, err := fs.ReadFile(static, name)
 		if err != nil {
 			panic(err) // unreachable: the file is embedded
 		}
@@ -53,12 +56,19 @@ func hashStaticFiles() string {
 	return `"` + hex.EncodeToString(sum.Sum(nil)[:8]) + `"`
 }
 
+const dateTimeLayout = "2006-01-02 15:04:05.999999999 UTC"
+
 var templateFuncs = template.FuncMap{
-	"ago":                   func(t time.Time) string { return formatDuration(time.Since(t)) },
-	"until":                 func(t time.Time) string { return formatDuration(time.Until(t)) },
-	"displayName":           displayName,
-	"rfc3339":               func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
-	"dateTime":              func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05.999999999 UTC") },
+	"ago":         func(t time.Time) string { return formatDuration(time.Since(t)) },
+	"until":       func(t time.Time) string { return formatDuration(time.Until(t)) },
+	"displayName": displayName,
+	"rfc3339":     func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
+	"dateTime":    func(t time.Time) string { return t.UTC().Format(dateTimeLayout) },
+	"exactTime":   func(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) },
+	"isPast":      func(t time.Time) bool { return t.Before(time.Now()) },
+	"rate": func(v float64) string {
+		return strconv.FormatFloat(v, 'f', max(0, 2-int(math.Floor(math.Log10(v)))), 64)
+	},
 	"timeOfDay":             func(t time.Time) string { return t.UTC().Format(time.TimeOnly) },
 	"digits":                digitGroups,
 	"duration":              formatDuration,
@@ -136,6 +146,7 @@ type layoutData struct {
 	Cluster  healthView
 
 	KnowsLockCount bool // false on a client
+	Renews         bool // false for the response to a POST, which cannot be requested again
 
 	CanAct  bool   // actions are enabled, so pages show their forms
 	AskUser bool   // forms ask for the user's name
@@ -148,6 +159,7 @@ func (rs *responder) render(w io.Writer, pg page, data any) error {
 		Site: rs.h.opts.Title, Title: pg.title, PageName: rs.pageName, Data: data, Now: time.Now(), Cluster: healthOf(status),
 		Process:        processName(status.ReplicaID, knownInstances(rs.h.node).Self),
 		KnowsLockCount: hasClusterStats(status),
+		Renews:         rs.r.Method != http.MethodPost,
 		CanAct:         rs.h.opts.Authorize != nil, AskUser: rs.h.opts.User == nil,
 	}
 	if pg.template != "error" && pg.template != "live" {
@@ -156,7 +168,7 @@ func (rs *responder) render(w io.Writer, pg page, data any) error {
 			layout.JSON += "?" + q
 		}
 	}
-	if layout.CanAct && slices.Contains([]string{"cluster", "lock", "session", "jobs"}, pg.template) {
+	if layout.CanAct && slices.Contains([]string{"cluster", "lock", "session", "election", "job"}, pg.template) {
 		layout.Token = rs.h.csrfToken(rs.w, rs.r)
 	}
 	if rs.stale {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/work"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -85,18 +86,20 @@ func lockMatcher(text string) func(*quorumlock.LockInfo) bool {
 	}
 }
 
+// isHidden reports whether a lock only carries the state of a singleton, a key or a job, and the prefix does not ask for those.
+func isHidden(name, prefix string) bool { return work.IsLock(name) && !work.IsLock(prefix) }
+
 // loadLocks loads the page that lists, searches and sorts locks.
 func (h *handler) loadLocks(ctx context.Context, r *http.Request) (any, error) {
 	prefix, after, limit, err := parsePaging(r, "prefix")
 	if err != nil {
 		return nil, err
 	}
-	q, _ := parseQuery(r) // already validated by parsePaging
-	find, err := stringParam(q, "find")
+	find, err := findParam(r)
 	if err != nil {
 		return nil, err
 	}
-	v := api.Locks{Stale: usesStaleReads(ctx), Prefix: prefix, Find: find, Order: q.Get("order"), Limit: limit, After: after}
+	v := api.Locks{Stale: usesStaleReads(ctx), Prefix: prefix, Find: find, Order: r.URL.Query().Get("order"), Limit: limit, After: after}
 	sortKey := sortKeys[v.Order]
 	if sortKey == nil && v.Order != "" {
 		return nil, badRequest("order must be wait, age or queue, or omitted to sort by name, not %.64q.", v.Order)
@@ -114,7 +117,7 @@ func (h *handler) loadLocks(ctx context.Context, r *http.Request) (any, error) {
 	}
 	matches, top := lockMatcher(find), ranking{limit: limit, key: sortKey}
 	err = h.scanLocks(ctx, prefix, func(info *quorumlock.LockInfo) {
-		if matches(info) {
+		if matches(info) && !isHidden(info.Name, prefix) {
 			top.add(info)
 		}
 	})
@@ -142,7 +145,7 @@ func (h *handler) listByName(ctx context.Context, key pageKey, matches func(*quo
 		switch {
 		case err != nil:
 			return nil, "", "", err
-		case !matches(&info):
+		case !matches(&info) || isHidden(info.Name, key.prefix):
 		case info.Name <= key.after:
 			if preceding = append(preceding, info.Name); len(preceding) > key.limit {
 				previous, preceding = preceding[0], preceding[1:]

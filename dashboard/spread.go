@@ -106,6 +106,10 @@ func (h *handler) countHeldKeys(ctx context.Context, rows []api.Lock) error {
 			p.Held = max(holds[p.Session]-1-records[p.Session], 0) // the session may have ended since
 			row.Spread.Held += p.Held
 		}
+		// If the lists differ, the longest lacks keys. But each key of any list is held or without a leader.
+		if row.Spread.Held > row.Spread.Keys {
+			row.Spread.Keys = row.Spread.Held + row.Spread.Leaderless
+		}
 	}
 	return nil
 }

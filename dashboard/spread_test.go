@@ -74,7 +74,7 @@ func TestSpreadHasOneRow(t *testing.T) {
 
 		for _, path := range []string{"/", "/elections"} {
 			require.Regexp(t, `(?s)id="spreads".*>t/<.*4 <span class="quiet">of 6<.*owner-2.*<b>3</b>.*owner-3.*<b>1</b>.*new.*`+
-				`"failing".*lock\?name=t%2fa.*lock\?name=t%2fd.*"no leader".*lock\?name=t%2fe`, get(h, path).Body.String(), path)
+				`"failing".*election\?name=t%2fa.*election\?name=t%2fd.*"no leader".*election\?name=t%2fe`, get(h, path).Body.String(), path)
 		}
 	})
 }

@@ -162,16 +162,16 @@ func newSurvey() *survey {
 func (s *survey) add(info *quorumlock.LockInfo) {
 	isSpread := s.foundSpreads.add(info)
 	_, isKey := s.knownSpreads.prefixOfKey(info)
+	if !isSpread && !isKey && isElection(info) { // it may also block a caller that is no candidate
+		s.elections.add(info)
+		s.electionCount++
+	}
 	switch {
 	case isSpread:
 		s.spreads.add(info)
 		s.spreadCount++
 		s.waiters.Standbys += len(info.Waiters)
 	case isKey && !s.knownSpreads.blocksOutsider(info):
-		s.waiters.Standbys += len(info.Waiters)
-	case !isKey && isElection(info):
-		s.elections.add(info)
-		s.electionCount++
 		s.waiters.Standbys += len(info.Waiters)
 	case isContended(info):
 		s.longest.add(info)
@@ -181,7 +181,7 @@ func (s *survey) add(info *quorumlock.LockInfo) {
 		addBlockers(s.blockers, info)
 		s.waiters.Blocked += len(info.Waiters)
 		s.waiters.ContendedLocks++
-	default: // a job, or a lock without waiters
+	default: // an election, a job, or a lock without waiters
 		s.waiters.Standbys += len(info.Waiters)
 	}
 }
@@ -226,14 +226,16 @@ func addBlockers(blockers map[string]*api.Blocker, info *quorumlock.LockInfo) {
 	}
 }
 
-// isElection reports whether a holder or a waiter of the lock publishes a value, as the leader and the candidates of an
-// election do. Long waits are normal for such a lock.
+// isElection reports whether the lock looks like an election, whose leader and candidates publish a value. Any holder may
+// publish one too, so the waiters decide if there are any.
 func isElection(info *quorumlock.LockInfo) bool {
-	if isDeathRecord(info) {
+	if isDeathRecord(info) || isHidden(info.Name, "" /* prefix */) {
 		return false
 	}
-	return slices.ContainsFunc(info.Holders, func(h quorumlock.Holder) bool { return h.Value != "" }) ||
-		slices.ContainsFunc(info.Waiters, func(w quorumlock.Waiter) bool { return w.Value != "" })
+	if len(info.Waiters) > 0 {
+		return slices.ContainsFunc(info.Waiters, func(w quorumlock.Waiter) bool { return w.Value != "" })
+	}
+	return slices.ContainsFunc(info.Holders, func(h quorumlock.Holder) bool { return h.Value != "" })
 }
 
 // isStandby reports whether the waiters of a lock only stand by to take over, as those of an election or a job do.

@@ -7,6 +7,7 @@ import (
 )
 
 // A survey's result is reused for scanCacheFactor times its cost, but at least for a second and at most for maxScanReuse.
+// The lower of the last two costs counts, since a pause of the process makes one survey seem expensive.
 const (
 	scanCacheFactor = 20
 	maxScanReuse    = time.Minute
@@ -30,6 +31,7 @@ type surveyRun struct {
 
 	done    chan struct{} // closed once the fields below are set
 	result  surveyResult
+	cost    time.Duration
 	expires time.Time
 }
 
@@ -68,14 +70,19 @@ func (c *surveyCache) refresh(ctx context.Context, survey surveyFunc) (latest, p
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pageLoadTimeout)
 	run := &surveyRun{stale: usesStaleReads(ctx), cancel: cancel, done: make(chan struct{})}
+	previous = c.previous
 	go func() {
 		defer close(run.done)
 		defer cancel()
-		result, cost := survey(ctx)
-		run.result, run.expires = result, time.Now().Add(min(max(time.Second, scanCacheFactor*cost), maxScanReuse))
+		run.result, run.cost = survey(ctx)
+		cost := run.cost
+		if previous != nil {
+			cost = min(cost, previous.cost)
+		}
+		run.expires = time.Now().Add(min(max(time.Second, scanCacheFactor*cost), maxScanReuse))
 	}()
 	c.latest = run
-	return run, c.previous
+	return run, previous
 }
 
 func (r *surveyRun) expired() bool {

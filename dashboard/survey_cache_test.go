@@ -51,6 +51,19 @@ func TestSlowSurveyOutlivesItsPage(t *testing.T) {
 	})
 }
 
+func TestOnePausedSurveyIsNotReusedForLong(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var c surveyCache
+		for i, cost := range []time.Duration{time.Millisecond, 5 * time.Second, time.Millisecond} {
+			survey := func(context.Context) (surveyResult, time.Duration) {
+				return surveyResult{Overview: api.Overview{ElectionCount: i}}, cost
+			}
+			require.Equal(t, i, c.get(t.Context(), survey).ElectionCount)
+			<-time.After(time.Second)
+		}
+	})
+}
+
 // The scan of the fast tier waits for the dead replica's slots, until it times out or they have moved. Neither must make the
 // page reuse its result for long, so the first look at the page comes at various times after the crash.
 func TestFirstPageFollowsASingletonWhoseReplicaDies(t *testing.T) {

@@ -127,3 +127,18 @@ func TestOnlyCandidatesAreStandbys(t *testing.T) {
 	require.True(t, isContended(&contended))
 	require.IsIncreasing(t, []int64{sortKeys["wait"](&contended), sortKeys["wait"](&election), sortKeys["wait"](&idle)})
 }
+
+func TestPlainWaiterIsBlockedWhateverTheHolderPublishes(t *testing.T) {
+	withReplicas(t, 3, func(t *testing.T, nodes []*quorumlock.Node) {
+		take(t, nodes[0], "invoice", quorumlock.Value("request 42"))
+		queue(t, nodes[1], "invoice")
+		take(t, nodes[0], "mailer", quorumlock.Value("a"))
+		queue(t, nodes[1], "mailer", quorumlock.Value("b"))
+		queue(t, nodes[2], "mailer")
+		h := New(nodes[0], Options{})
+		v := overviewOf(t, h)
+		require.ElementsMatch(t, []string{"invoice", "mailer"}, namesOf(v.Contended))
+		require.Equal(t, []string{"mailer"}, namesOf(v.Elections))
+		require.Equal(t, []string{"mailer"}, namesOf(electionsOf(t, h, "")))
+	})
+}

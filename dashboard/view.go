@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/fencing"
+	"github.com/quorumlock/quorumlock/internal/cluster/health"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -22,6 +23,7 @@ type clusterPage struct {
 	SuccessMessage string     `json:"-"` // confirms the action that was just performed
 	Locks          int        `json:"-"` // number of locks in use in all groups
 	HighestLevel   int        `json:"-"` // highest feature level that any member supports
+	hasQuorum      bool
 }
 
 // MultiGroup reports whether the cluster has several Raft groups. The page shows the table of groups only then.
@@ -32,22 +34,68 @@ func (p clusterPage) SeveralSecrets() bool {
 	return slices.ContainsFunc(p.Instances, func(m api.Member) bool { return m.SecretCount > 1 })
 }
 
+// SilentNonVoters says which instances without a vote do not respond, or returns "". The health counts only voters.
+func (p clusterPage) SilentNonVoters() string {
+	var names []string
+	for _, m := range p.Instances {
+		if !m.Voting && m.Reachable != nil && !*m.Reachable {
+			names = append(names, m.InstanceName)
+		}
+	}
+	if names == nil || !p.hasQuorum { // in an outage, the summary names all that are silent
+		return ""
+	}
+	return health.DescribeSilence(names)
+}
+
 type lockPage struct {
 	api.Lock
 	SuccessMessage string `json:"-"`
 	YieldRequested bool   `json:"-"` // the action was only a request, so the page must not call it done
 }
 
-type sessionPage struct {
-	api.OneSession
+// A forcedRelease is what one button releases: all holds with one token.
+type forcedRelease struct {
+	api.Holder
+	Others int // further holders with that token
+}
+
+// ForcedReleases returns one element for each token that is held.
+func (p lockPage) ForcedReleases() (all []forcedRelease) {
+	positions := make(map[string]int)
+	for _, h := range p.Holders {
+		if i, ok := positions[h.Token]; ok {
+			all[i].Others++
+			continue
+		}
+		positions[h.Token] = len(all)
+		all = append(all, forcedRelease{Holder: h})
+	}
+	return all
+}
+
+type sessionsPage struct {
+	api.Sessions
 	SuccessMessage string `json:"-"`
 }
 
 type jobsPage struct {
 	api.Jobs
-	Rows           []jobRow `json:"-"`
-	SuccessMessage string   `json:"-"`
+	SuccessMessage string `json:"-"`
 }
+
+type jobPage struct {
+	api.Job
+	SuccessMessage string `json:"-"`
+}
+
+// CanRun reports whether the page offers a run. It offers no second one while a requested run is in progress.
+func (p jobPage) CanRun() bool {
+	return p.Processes > 0 && (p.Request == nil || p.Request.Outcome != api.RunRunning)
+}
+
+// LatestMissed returns the last of the missed runs, of which there must be some.
+func (p jobPage) LatestMissed() api.Runs { return p.Missed[len(p.Missed)-1] }
 
 // countLocks returns the number of locks in use in all Raft groups and the given slots.
 func countLocks(s quorumlock.Status, slots ...api.Slot) int {

@@ -24,7 +24,7 @@ import (
 type adminAction struct {
 	name, path  string   // the subcommand, and the dashboard path to POST to
 	params      []string // request fields, in the order of the positional arguments
-	doneMessage string   // printed on success; "yield" has its own report
+	doneMessage string   // printed on success; "retry", "yield" and "jobs run" have their own reports
 }
 
 var (
@@ -35,6 +35,8 @@ var (
 		{"lead", "transfer", []string{"replica"}, "leadership was transferred"},
 	}
 	forgetJobAction    = adminAction{"forget", "forget-job", []string{"name"}, "the record of the job's runs was deleted, so any scheduled run can be claimed again"}
+	runJobAction       = adminAction{"run", "run-job", []string{"name"}, ""}
+	retryAction        = adminAction{"retry", "retry", []string{"name"}, ""}
 	forceReleaseAction = adminAction{"force-release", "force-release", []string{"name", "token"}, "the hold was force-released"}
 	yieldAction        = adminAction{"yield", "request-yield", []string{"name"}, ""}
 	closeSessionAction = adminAction{"close-session", "force-close", []string{"session"}, "the session was closed and its locks were released"}
@@ -47,7 +49,11 @@ func (t *tool) forceRelease() func(context.Context, []string) error {
 		if len(args) == 1 {
 			return fmt.Errorf("%w: which hold? quorumlock lock NAME shows the tokens", errUsage)
 		}
-		return runAction(ctx, forceReleaseAction, args)
+		err := runAction(ctx, forceReleaseAction, args)
+		if responseStatus(err) == http.StatusConflict {
+			return advisedError{err, "See the present holders and their tokens with", "lock " + asArgument(args[0])}
+		}
+		return err
 	}
 }
 
@@ -72,16 +78,21 @@ func (t *tool) addAdminFlags() func(context.Context, adminAction, []string) erro
 		if err != nil {
 			return err
 		}
-		result, err := t.performAction(ctx, a, fields)
-		if err != nil {
-			return err
-		}
-		message := a.doneMessage
-		if result.Floor != "" {
-			message += " to the floor " + api.Printable(truncate(result.Floor))
-		}
-		return t.printResult(result, fmt.Sprintf("done: %s: %s\n", api.Printable(truncate(result.Done)), message))
+		return t.performAndReport(ctx, a, fields)
 	}
+}
+
+// performAndReport performs an action, and prints its doneMessage.
+func (t *tool) performAndReport(ctx context.Context, a adminAction, fields map[string]string) error {
+	result, err := t.performAction(ctx, a, fields)
+	if err != nil {
+		return err
+	}
+	message := a.doneMessage
+	if result.Floor != "" {
+		message += " to the floor " + api.Printable(truncate(result.Floor))
+	}
+	return t.printResult(result, fmt.Sprintf("done: %s: %s\n", api.Printable(truncate(result.Done)), message))
 }
 
 // addRequestFlags registers the same flags as addAdminFlags. The function that it returns only prepares an action: it
@@ -91,8 +102,11 @@ func (t *tool) addRequestFlags() func(adminAction, []string) (map[string]string,
 	by := t.flags.String("by", defaultActor(), "your `name`, shown to the affected holder and to the application that serves the dashboard")
 	reason := t.flags.String("reason", "by quorumlock "+t.flags.Name(), "the reason, shown to the affected holder and to the application that serves the dashboard")
 	return func(a adminAction, args []string) (map[string]string, error) {
-		if len(args) != len(a.params) {
-			return nil, fmt.Errorf("%w: %s requires %s", errUsage, a.name, strings.ToUpper(strings.Join(a.params, " ")))
+		switch params := strings.ToUpper(strings.Join(a.params, " ")); {
+		case len(args) < len(a.params):
+			return nil, fmt.Errorf("%w: %s requires %s", errUsage, a.name, params)
+		case len(args) > len(a.params):
+			return nil, fmt.Errorf("%w: %s takes only %s", rejectArgs(args[len(a.params):]), a.name, params)
 		}
 		fields := map[string]string{"by": *by, "reason": *reason}
 		for i, key := range a.params {
@@ -293,7 +307,7 @@ func formatRole(c api.Cluster, m api.Member) string {
 
 // formatLevel returns the highest feature level (version of the cluster's feature set) that a member supports. During
 // an upgrade it shows which members still run the old release.
-func formatLevel(m api.Member) string { return cmp.Or(nonZero(uint64(m.MaxLevel)), "unknown") }
+func formatLevel(m api.Member) string { return cmp.Or(nonZero(m.MaxLevel), "unknown") }
 
 func formatCount(n *int) string {
 	if n == nil {

@@ -54,7 +54,7 @@ func TestMembersReplaced(t *testing.T) {
 			code, out, errs = tried(t, "status", "-url", first.URL)
 			return code == 0 && led.MatchString(out) && strings.Contains(out, `warning: replica 1: zone "zone-0" has 2 of 3 votes`)
 		})
-		require.Regexp(t, `REPLICA +HEALTH +LEADER +TERM[^\n]*\n\S+ +1 +ok +below +below +below `, out)
+		require.Regexp(t, `REPLICA +HEALTH +LEADER\n\S+ +1 +ok +below\n`, out)
 		roles := regexp.MustCompile(`\n1 [^\n]* follower +\d+ [^\n]*\n2 [^\n]* leader of 0 1 +\d+ `)
 		testenv.Eventually(t, "replica 2 became leader", func() bool { // a busy replica may decline, or lose the lead at once
 			if nodes[0].Admin().TransferLeadership(soon(t), 2) != nil {

@@ -107,7 +107,7 @@ func (t *tool) completeArgs(ctx context.Context, commandLine, word string, offer
 		for _, s := range page.Sessions {
 			offer(s.ID, s.Owner)
 		}
-	case commandLine == "jobs", commandLine == "jobs forget":
+	case commandLine == "job", commandLine == "jobs", commandLine == "jobs forget", commandLine == "jobs run":
 		var page api.Jobs
 		fetch("jobs.json", url.Values{"prefix": {word}, "limit": {pageSize}}, &page)
 		for _, j := range page.Jobs {
@@ -115,6 +115,23 @@ func (t *tool) completeArgs(ctx context.Context, commandLine, word string, offer
 		}
 		if commandLine == "jobs" {
 			offer(forgetJobAction.name, "NAME")
+			offer(runJobAction.name, "NAME")
+		}
+	case commandLine == "failing", commandLine == "retry":
+		var page api.FailingElections
+		fetch("failing.json", url.Values{"prefix": {word}, "limit": {pageSize}}, &page)
+		for _, e := range page.Elections {
+			offer(e.Name, e.State)
+		}
+	case commandLine == "election":
+		var page api.Elections
+		fetch("elections.json", url.Values{"prefix": {word}, "find": {word}, "limit": {pageSize}}, &page) // "find" adds the keys
+		for _, l := range page.Elections {
+			if l.Spread != nil {
+				offer(l.Spread.Prefix, formatKeyCounts(l.Spread))
+			} else {
+				offer(l.Name, firstHolder(l).Owner)
+			}
 		}
 	case verb == "force-release" && name != "":
 		var l api.Lock

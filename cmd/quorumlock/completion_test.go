@@ -50,7 +50,7 @@ func TestCompletionInShells(t *testing.T) {
 func TestCompletion(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		for words, want := range map[string]string{
-			"re": "restore", "help re": "restore", "-url x re": "restore", "completion ": "bash fish zsh", "members --ti": "--timeout",
+			"re": "retry restore", "help res": "restore", "-url x res": "restore", "jobs run -p": "-planned", "completion ": "bash fish zsh", "members --ti": "--timeout",
 			"run -ti": "-timeout", "run job ls -ti": "", "backup -dir ": "",
 		} {
 			_, out, _ := tried(t, append([]string{completionHelperCommand}, strings.Split(words, " ")...)...)
@@ -69,7 +69,7 @@ func TestCompletion(t *testing.T) {
 		own, _ := newTool(commands[findCommand("lock")], io.Discard, io.Discard)
 		own.dashboardAPI.urls = stringList{s.URL}
 		for before, want := range map[string]string{
-			"lock": h.Name(), "run": h.Name(), "force-release " + h.Name(): h.Token().String(), "members remove": "1", "jobs": "forget", "sessions": "",
+			"lock": h.Name(), "run": h.Name(), "force-release " + h.Name(): h.Token().String(), "members remove": "1", "jobs": "forget,run", "sessions": "",
 		} {
 			var offered []string
 			own.completeArgs(soon(t), before, "", func(what, _ string) { offered = append(offered, what) })

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -25,9 +24,6 @@ const (
 	headerVar       = "QUORUMLOCK_HEADER"
 	maxResponseSize = 256 << 20 // bytes
 )
-
-// urlAdvice ends the error for a server that is no dashboard.
-const urlAdvice = ". The URL must include the dashboard's path, as in http://HOST:8080/quorumlock/"
 
 // dial connects to a dashboard. Tests replace it with a simulated network.
 var dial = (&net.Dialer{Timeout: 5 * time.Second, KeepAlive: 15 * time.Second}).DialContext
@@ -90,26 +86,6 @@ func (dc *dashboardClient) init() (err error) {
 	return nil
 }
 
-// A permanentError is an error that trying another dashboard would not fix, such as a 4xx response.
-type permanentError struct{ error }
-
-func (r permanentError) Unwrap() error { return r.error }
-
-// A refusedError is a response that denies access: to this caller, or under this host name.
-type refusedError struct{ error }
-
-func (r refusedError) Unwrap() error { return r.error }
-
-func isRefused(err error) bool { return errors.As(err, new(refusedError)) }
-
-// describeFailure returns the words that stand for a failed request in a table, or before its error.
-func describeFailure(refused bool) string {
-	if refused {
-		return "refused"
-	}
-	return "no answer"
-}
-
 // send sends a request to one dashboard, and returns the response if its status is 200 or 202. The caller must close
 // the response body.
 func (dc *dashboardClient) send(ctx context.Context, method string, base *url.URL, path string, q url.Values, contentType string, body io.Reader) (*http.Response, error) {
@@ -135,32 +111,7 @@ func (dc *dashboardClient) send(ctx context.Context, method string, base *url.UR
 		return resp, nil
 	}
 	defer func() { _ = resp.Body.Close() }()
-	var errBody struct{ Error string }
-	text, _ := io.ReadAll(io.LimitReader(resp.Body, 64<<10)) // the status is worth reporting without it
-	_ = json.Unmarshal(text, &errBody)                       // the body may come from a proxy, and need not be JSON
-	reason := resp.Status
-	if errBody.Error != "" {
-		reason += ": " + errBody.Error
-	}
-	hint := ""
-	if resp.StatusCode == http.StatusNotFound { // a dashboard finds all that the tool asks for
-		hint = urlAdvice
-	}
-	needsCredentials := resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden
-	if needsCredentials && len(dc.headers) == 0 && base.User == nil {
-		hint = ". If the dashboard accepts a token, set " + headerVar + "='Authorization: Bearer TOKEN'"
-	}
-	if hint != "" {
-		reason = strings.TrimSuffix(reason, ".")
-	}
-	err = fmt.Errorf("%s: %s%s", target.Redacted(), truncate(reason), hint)
-	if needsCredentials || resp.StatusCode == http.StatusMisdirectedRequest {
-		err = refusedError{err}
-	}
-	if resp.StatusCode < 500 {
-		err = permanentError{err}
-	}
-	return nil, err
+	return nil, dc.explainResponse(ctx, base, path, &target, resp)
 }
 
 // truncate shortens text from a server so that it fits on a screen.
@@ -191,7 +142,7 @@ func (dc *dashboardClient) call(ctx context.Context, method string, base *url.UR
 		return fmt.Errorf("%s: %w", base.Redacted(), err)
 	}
 	if err := json.Unmarshal(body, into); err != nil {
-		return fmt.Errorf("%s: not a quorumlock dashboard: %w%s", base.Redacted(), err, urlAdvice)
+		return fmt.Errorf("%s: %w: %w%s", base.Redacted(), errNoDashboard, err, urlAdvice)
 	}
 	return nil
 }
@@ -214,7 +165,7 @@ func (dc *dashboardClient) tryEach(ctx context.Context, try func(*url.URL) error
 			return nil
 		}
 		errs = joinErrors(errs, err)
-		if errors.As(err, new(permanentError)) || ctx.Err() != nil {
+		if isPermanent(err) || ctx.Err() != nil {
 			break
 		}
 	}
@@ -262,7 +213,7 @@ func (dc *dashboardClient) get(ctx context.Context, path string, q url.Values, i
 				return json.Unmarshal(res.body, into)
 			case res.err == nil:
 				staleBody, staleTimeout, staleFrom = res.body, time.After(3*hedgeDelay), res.from
-			case errors.As(res.err, new(permanentError)):
+			case isPermanent(res.err):
 				return res.err
 			default:
 				errs = joinErrors(errs, res.err)

@@ -68,6 +68,7 @@ func pagesOf(t *testing.T, s string, status int) string {
 	for path, v := range map[string]any{
 		"cluster": api.Cluster{}, "locks": api.Locks{}, "lock": api.Lock{}, "sessions": api.Sessions{}, "jobs": api.Jobs{},
 		"clients": api.Clients{}, "elections": api.Elections{}, "busiest": api.Busiest{},
+		"failing": api.FailingElections{}, "election": api.Election{}, "job": api.Job{},
 	} {
 		mux.HandleFunc("GET /"+path+".json", func(w http.ResponseWriter, _ *http.Request) { say(w, all(v)) })
 	}
@@ -94,7 +95,7 @@ func pagesOf(t *testing.T, s string, status int) string {
 			w.WriteHeader(status)
 			say(w, map[string]string{"error": s})
 		default:
-			say(w, api.Done{Done: s})
+			say(w, api.Done{Done: s, Run: all(&api.RequestedRun{}).(*api.RequestedRun)})
 		}
 	})
 	server := newServer(t, mux)
@@ -116,6 +117,7 @@ func TestNothingOfOthersReachesTheTerminalRaw(t *testing.T) {
 						{"status"}, {"members"}, {"locks"}, {"lock", "x"}, {"lock", s}, {"sessions"}, {"sessions", s}, {"jobs"}, {"watch"}, {"watch", s},
 						{"clients"}, {"elections"}, {"busiest"}, {"force-release", s}, {"force-release", s, "1"}, {"yield", "-wait", "0s", s}, {"close-session", s}, {"members", "remove", "1"},
 						{"members", "add", "4", "host:1"}, {"members", "add", s, s}, {"jobs", "forget", s}, {"members", s}, {"status", s}, {s},
+						{"failing"}, {"failing", "-find", s}, {"election", s}, {"retry", s}, {"job", s}, {"jobs", "run", "-wait", "2s", s}, {"jobs", "run", "-planned", s, "x"},
 						{"backup", t.TempDir() + "/b"}, {"inspect", t.TempDir() + "/" + s}, {"restore", t.TempDir() + "/" + s},
 						{"run", "-verbose", "-try", "x", "--", "true"},
 					} {

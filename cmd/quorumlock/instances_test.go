@@ -83,7 +83,7 @@ func TestInstancesAppearByHostName(t *testing.T) {
 		time.Sleep(5 * time.Second) // simulated
 		names := strings.NewReplacer("VOTER", "pod-"+voter.Name, "OTHER", "pod-"+other.Name)
 		for command, patterns := range map[string][]string{
-			"status":      {`OTHER +ok +VOTER `, `only 1 of 2 instances votes`, `\nVOTER .* leader `},
+			"status":      {`OTHER +ok +VOTER\n`, `only 1 of 2 instances votes`, `\nVOTER .* leader `},
 			"members":     {`\n\d+ +\S+ +- +leader +\d+ +1 +2 +1 +\d +VOTER `, ` non-voter +\d+ +1 +1 +0 +\d +OTHER `},
 			"lock mailer": {`mailer is held, 1 waiting`, `holds .* instance OTHER`, `waits 1 .* instance VOTER`},
 			"sessions":    {`instance OTHER`, `instance VOTER`},

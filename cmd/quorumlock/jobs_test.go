@@ -29,7 +29,7 @@ func TestAStuckJobIsForgotten(t *testing.T) {
 		}
 		code, out, errs := tried(t, "jobs", "-url", s.URL)
 		require.Zero(t, code, errs)
-		require.Regexp(t, `NAME +LAST TICK +CLAIMED BY +AGE +STUCK FOR +NOTE\nnightly +2026-02-11T16:\S+Z +replica \S+:\d+ +\d+s +(999h59m|1000h0m)\d+s +-\nweekly +2026-01-01T00:\S+Z +replica \S+:\d+ +\d+s +- +-\n`, out)
+		require.Regexp(t, `NAME +LAST TICK +CLAIMED BY +AGE +STUCK FOR +NOTE .*\nnightly +2026-02-11T16:\S+Z +replica \S+:\d+ +\d+s +(999h59m|1000h0m)\d+s +- .*\nweekly +2026-01-01T00:\S+Z +replica \S+:\d+ +\d+s +- +- .*\n`, out)
 		awaitOutput(t, `warning: replica 1: job "nightly"`, "status", "-url", s.URL)
 		code, out, errs = tried(t, "jobs", "forget", "-url", s.URL, "-by", "anna", "-reason", "clock", "nightly")
 		require.Zero(t, code, errs)
@@ -62,7 +62,7 @@ func TestJobsShowTimeHostAndNote(t *testing.T) {
 		code, out, errs := tried(t, "jobs", "-url", serveJSON(t, map[string]any{"jobs.json": api.Jobs{Jobs: []api.Job{j}}}))
 		require.Zero(t, code, errs)
 		_, row, _ := strings.Cut(out, "nightly")
-		require.Equal(t, strings.Fields(want), strings.Fields(row))
+		require.Equal(t, strings.Fields(want+" - - - - -"), strings.Fields(row))
 	}
 }
 
@@ -77,10 +77,24 @@ func TestAJobThatNeverRanIsForgotten(t *testing.T) {
 
 		code, out, errs := tried(t, "jobs", "-url", s.URL)
 		require.Zero(t, code, errs)
-		require.Regexp(t, `\ntrial +- +no process +- +- +new\n`, out)
+		require.Regexp(t, `\ntrial +- +no process +- +- +new +- +unscheduled `, out)
 		code, _, errs = tried(t, "jobs", "forget", "-url", s.URL, "-by", "anna", "-reason", "left", "trial")
 		require.Zero(t, code, errs)
 		_, out, _ = tried(t, "jobs", "-url", s.URL)
 		require.NotContains(t, out, "trial")
 	})
+}
+
+func TestJobShowsSkipsAndRunsThatMayHaveHappened(t *testing.T) {
+	t.Parallel()
+	first := time.Date(2026, 1, 1, 2, 0, 0, 0, time.UTC)
+	j := api.Job{
+		Name: "nightly", NextRunWaits: true, Trouble: "skipped",
+		LastFailure: &api.JobFailure{At: first.Add(-time.Hour), Error: "no database"},
+		Skips:       &api.JobSkips{At: first, Count: 3, Cause: "no quorum"},
+		Missed:      []api.Runs{{First: first, Last: first.Add(48 * time.Hour), MayHaveRun: true}},
+	}
+	url := serveJSON(t, map[string]any{"job.json": j, "jobs.json": api.Jobs{Jobs: []api.Job{j}}})
+	require.Regexp(t, ` waiting +3 +skipped +skipped \w+ ago: no quorum\n`, succeeding(t, "jobs", "-url", url))
+	require.Regexp(t, `missed: +2026-01-01T02:00:00Z to 2026-01-03T02:00:00Z \(may have run\)\n`, succeeding(t, "job", "-url", url, "nightly"))
 }

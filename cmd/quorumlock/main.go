@@ -5,6 +5,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -46,11 +47,13 @@ var errUsage = errors.New("bad arguments")
 
 // A tool holds the streams, flags and dashboard client of one invocation.
 type tool struct {
-	in           io.Reader
-	out, errOut  io.Writer
-	flags        *flag.FlagSet
-	helpFooter   string // printed at the end of the command's help
-	json         bool
+	in          io.Reader
+	out, errOut io.Writer
+	flags       *flag.FlagSet
+	helpFooter  string // printed at the end of the command's help
+	json        bool
+	// explainUsage is optional. After a usage error, it returns a better one for the positional arguments, or nil.
+	explainUsage func(args []string) error
 	dashboardAPI dashboardClient
 }
 
@@ -62,7 +65,7 @@ type command struct {
 }
 
 var commands = []command{
-	{"status", "", "how each replica in -url sees the cluster",
+	{"status", "", "the work that fails, and how each replica in -url sees the cluster",
 		"status -url http://10.0.0.1:8080/quorumlock/,http://10.0.0.2:8080/quorumlock/", (*tool).status},
 	{"members", "[add|remove|replace|lead ...]", "show or change the replicas of the cluster",
 		`members replace -reason "disk died" 4 6 app-6.internal:7000`, (*tool).members},
@@ -70,7 +73,7 @@ var commands = []command{
 	{"lock", "NAME", "who holds a lock, and its wait queue", "lock invoice/4711", (*tool).lock},
 	{"force-release", "NAME TOKEN", "end a hold without its holder's consent; lock NAME shows the token",
 		`force-release -reason "host is gone" invoice/4711 1796000000000042`, (*tool).forceRelease},
-	{"yield", "NAME", "ask the holders of a lock, such as an elected leader, to give it up",
+	{"yield", "NAME", "ask the holders of a lock, such as an elected leader, to give it up; or move a key",
 		`yield -reason "host is drained" leader/mailer`, (*tool).yield},
 	{"sessions", "[OWNER]", "the live sessions; with OWNER, those whose owner contains it", "sessions payments", (*tool).sessions},
 	{"close-session", "ID", "end a session without its owner's consent, and all that it holds",
@@ -79,7 +82,12 @@ var commands = []command{
 		`raise-tokens -reason "staging wrote to our database"`, (*tool).raiseTokens},
 	{"clients", "[OWNER]", "the processes without a replica, and the replica that each is connected to", "clients worker", (*tool).clients},
 	{"elections", "[PREFIX]", "where each singleton runs, and how the keys of each spread are placed", "elections leader/", (*tool).elections},
-	{"jobs", "[PREFIX]|[forget NAME]", "the scheduled jobs and the last claimed run of each; or delete a job's record", `jobs forget -reason "clock was ahead" nightly`, (*tool).jobs},
+	{"failing", "[PREFIX]", "the keys and singletons that do not run, with their errors", "failing -find timeout tenant/", (*tool).failing},
+	{"election", "NAME", "the state of one key or singleton, and the next step", "election tenant/acme", (*tool).election},
+	{"retry", "NAME", "end the backoff of a key or a singleton that fails", `retry -reason "database is back" tenant/acme`, (*tool).retry},
+	{"jobs", "[PREFIX]|[run|forget NAME]", "the scheduled jobs and their state; or run a job now, or delete its record",
+		`jobs run -reason "database was down" -planned 2027-01-31T02:00:00Z nightly`, (*tool).jobs},
+	{"job", "NAME", "the state of one scheduled job, with its missed runs", "job nightly", (*tool).job},
 	{"busiest", "", "the names requested most through each replica in -url", "busiest", (*tool).busiest},
 	{"watch", "[PREFIX]", "stream lock events", "watch -json invoice/", (*tool).watch},
 	{"inspect", "DIR", "inspect the directory of a stopped replica", "inspect /var/lib/app/quorumlock", (*tool).inspect},
@@ -101,6 +109,8 @@ func findCommand(name string) int {
 func withCommandFirst(args []string) []string {
 	t := &tool{flags: flag.NewFlagSet("", flag.ContinueOnError)}
 	t.addAdminFlags() // the shared flags, such as -url, -json and -reason
+	// The command itself explains a bad value, so accept any here.
+	t.flags.Lookup("timeout").Value = new(stringList)
 	if parseFlags(t.flags, args) != nil || t.flags.NArg() == 0 {
 		return args
 	}
@@ -173,6 +183,9 @@ func runCommand(ctx context.Context, c command, args []string, out, errs io.Writ
 	if err == nil {
 		err = do(ctx, positional)
 	}
+	if errors.Is(err, errUsage) && t.explainUsage != nil {
+		err = cmp.Or(t.explainUsage(positional), err)
+	}
 	if t.dashboardAPI.stale.Load() {
 		fmt.Fprintln(errs, staleWarning)
 	}
@@ -191,12 +204,16 @@ func runCommand(ctx context.Context, c command, args []string, out, errs io.Writ
 		fmt.Fprintf(errs, "quorumlock %s: %s; see quorumlock help %[1]s\n", c.name, api.Printable(err.Error()))
 	case err != nil:
 		fmt.Fprintf(errs, "quorumlock: %s\n", api.Printable(strings.TrimPrefix(err.Error(), "quorumlock: ")))
+		if advice, ok := errors.AsType[advisedError](err); ok {
+			fmt.Fprint(errs, strings.TrimPrefix(formatStep(advice.step, advice.command), "\n"))
+		}
 	}
 	return code
 }
 
 // parseArgs parses the flags, which may appear anywhere before "--", and returns the positional arguments. For "run",
-// parsing also stops at the name of the child command, which has its own flags.
+// parsing also stops at the name of the child command, which has its own flags. After an error, the result has
+// at most the arguments before the bad flag.
 func (t *tool) parseArgs(args []string) (positional []string, err error) {
 	isRun := t.flags.Name() == "run"
 	for {
@@ -205,7 +222,7 @@ func (t *tool) parseArgs(args []string) (positional []string, err error) {
 		case isRun && errors.Is(err, errUsage):
 			return nil, &exitError{exitNotStarted, err}
 		default:
-			return nil, err
+			return positional, err
 		}
 		rest := t.flags.Args()
 		flags := args[:len(args)-len(rest)]

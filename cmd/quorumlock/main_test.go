@@ -366,6 +366,7 @@ func TestNamesCanBePassedBack(t *testing.T) {
 		t.Skip(err)
 	}
 	require.Equal(t, "invoice/4711", shellQuote("invoice/4711"))
+	require.Equal(t, "'山田\u3000太郎'", shellQuote("山田\u3000太郎"))
 	for _, name := range []string{"a b", " a", "a'b", `a\x1bb`, "a\x1b[31mb", "$HOME", "~", "*", "a\u202eb", "\u00e9\u0301", "a\nb\t", "`id`", "a\x7f1", "a\xff\ufffd", "\"", "!"} {
 		is, err := exec.Command("bash", "-c", "printf %s "+shellQuote(name)).Output()
 		require.NoError(t, err, name)
@@ -423,15 +424,30 @@ func TestBadArguments(t *testing.T) {
 			{"status -url ftp://x", exitUsage, "a URL with http or https"},
 			{"status -url x:port -header y", exitUsage, "must be host:port"},
 			{"status -url ,", exitUsage, urlVar},
-			{"status -timeout 5", exitUsage, `invalid value "5" for flag -timeout`},
-			{"-timeout 5 status", exitUsage, `"-timeout"`},
+			{"status -timeout 5", exitUsage, `invalid value "5" for flag -timeout: must be a number with a unit`},
+			{"-timeout 5 status", exitUsage, "-timeout: must be a number with a unit"},
+			{"jobs run -url http://x", exitUsage, "run requires NAME"},
+			{"jobs run -url http://x -planned yesterday a", exitUsage, "quorumlock job a lists the missed times"},
+			{"jobs run -url http://x -planned= a", exitUsage, "-planned must be a time such as"},
+			{"jobs run -url http://x -wait -1s a", exitUsage, "must not be negative"},
+			{"jobs -url http://x -wait 1s a", exitUsage, "only for jobs run"},
+			{"job -url http://x", exitUsage, "which job"},
+			{"election -url http://x", exitUsage, "which key or singleton"},
+			{"retry -url http://x", exitUsage, "retry requires NAME"},
+			{"retry a b", exitUsage, `unexpected argument "b": retry takes only NAME`},
+			{"jobs forget a b", exitUsage, `unexpected argument "b": forget takes only NAME`},
+			{"force-release a 1 c", exitUsage, `unexpected argument "c": force-release takes only NAME TOKEN`},
+			{"job run billing", exitUsage, "use quorumlock jobs run"},
+			{"job run -planned 2027-01-31T02:00:00Z billing", exitUsage, "use quorumlock jobs run"},
+			{"job forget billing", exitUsage, "use quorumlock jobs forget"},
+			{"job a b", exitUsage, `unexpected argument "b"`},
 			{"members -wait 1.5", exitUsage, `invalid value "1.5" for flag -wait`},
 			{"members -wait 2d", exitUsage, `invalid value "2d" for flag -wait`},
 			{"run -wait 5 a true", exitNotStarted, `invalid value "5" for flag -wait`},
 			{"run -lease 30 a true", exitNotStarted, `invalid value "30" for flag -lease`},
 			{"run a -grace 2 true", exitNotStarted, `invalid value "2" for flag -grace`},
-			{"locks -limit all", exitUsage, `invalid value "all" for flag -limit`},
-			{"locks -json=maybe", exitUsage, `invalid boolean value "maybe" for -json`},
+			{"locks -limit all", exitUsage, `invalid value "all" for flag -limit: must be a whole number`},
+			{"locks -json=maybe", exitUsage, `invalid boolean value "maybe" for -json: must be true or false`},
 			{"status -url x -cert tls.crt", exitFailed, "both -cert and -key"},
 			{"status -url http://x -header y", exitUsage, "Name: value"},
 			{"status -nothing", exitUsage, "not defined"},

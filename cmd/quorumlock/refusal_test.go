@@ -14,10 +14,12 @@ func TestRefusalIsNotCalledNoAnswer(t *testing.T) {
 	t.Parallel()
 	working := serveJSON(t, map[string]any{"busiest.json": api.Busiest{}})
 	for status, want := range map[int]string{
-		http.StatusUnauthorized:       "refused",
-		http.StatusForbidden:          "refused",
-		http.StatusMisdirectedRequest: "refused",
-		http.StatusBadGateway:         "no answer", // a proxy speaks for a pod that is down
+		http.StatusUnauthorized:        "refused",
+		http.StatusForbidden:           "refused",
+		http.StatusMisdirectedRequest:  "refused",
+		http.StatusNotFound:            "not found",
+		http.StatusInternalServerError: "error",
+		http.StatusBadGateway:          "no answer", // a proxy speaks for a pod that is down
 	} {
 		s := newUnstartedServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(status)

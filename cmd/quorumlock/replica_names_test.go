@@ -52,7 +52,7 @@ func TestScriptsWorkWithLongPodNames(t *testing.T) {
 			require.Zero(t, code, errs)
 			return strings.Fields(strings.Split(out, "\n")[line])
 		}
-		for command, fields := range map[string]int{"status": 8, "members": 11, "sessions": 8, "clients": 8} {
+		for command, fields := range map[string]int{"status": 4, "members": 11, "sessions": 8, "clients": 8} {
 			require.Len(t, fieldsOfLine(1, command), fields, command)
 		}
 		require.Equal(t, hold.Token().String(), fieldsOfLine(2, "lock", "invoice")[6])

@@ -30,12 +30,14 @@ var update = flag.Bool("update", false, "write docs/schema.json anew, which may 
 var printed = map[string]any{
 	"status": []replicaStatus{}, "members": []api.Member{}, "locks": []api.Lock{}, "lock": api.Lock{}, "sessions": []api.Session{},
 	"clients": []api.Client{}, "elections": []api.Lock{}, "jobs": []api.Job{}, "busiest": []api.Busiest{}, "watch": api.Change{},
+	"failing": []api.Election{}, "election": api.Election{}, "job": api.Job{}, "retry": api.Done{},
 	"force-release": api.Done{}, "yield": api.Done{}, "close-session": api.Done{}, "raise-tokens": api.Done{},
 	"inspect": datadir.DirectoryInfo{}, "backup": locktype.BackupInfo{}, "restore": locktype.BackupInfo{}, "version": build{},
 }
 
 // answered are the other types that a dashboard answers with.
-var answered = []any{api.Cluster{}, api.Locks{}, api.Sessions{}, api.OneSession{}, api.Clients{}, api.Elections{}, api.Jobs{}}
+var answered = []any{api.Cluster{}, api.Locks{}, api.Sessions{}, api.OneSession{}, api.Clients{}, api.Elections{}, api.Jobs{},
+	api.FailingElections{}}
 
 // publishedNames maps renamed Go types to the names that they keep in the schema, where programs may refer to them.
 var publishedNames = map[string]string{"replicaStatus": "seen"}
@@ -52,6 +54,8 @@ func described(t *testing.T, typ reflect.Type, notes map[string]string, defs sch
 		return schema{"type": "string"}
 	case typ.Kind() == reflect.Bool:
 		return schema{"type": "boolean"}
+	case typ.Kind() == reflect.Float64:
+		return schema{"type": "number"}
 	case typ.Kind() == reflect.Pointer:
 		return described(t, typ.Elem(), notes, defs)
 	case typ.Kind() == reflect.Slice:
@@ -69,6 +73,9 @@ func described(t *testing.T, typ reflect.Type, notes map[string]string, defs sch
 			name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 			if f.Anonymous {
 				continue // its fields are visible too
+			}
+			if !f.IsExported() {
+				continue
 			}
 			require.Regexp(t, "^[a-z][A-Za-z0-9]*$", name, "%v.%s", typ, f.Name)
 			of := typ
@@ -192,7 +199,10 @@ func TestJSONOnlyGrowsBites(t *testing.T) {
 func TestJSONIsAsDescribed(t *testing.T) {
 	url := pagesOf(t, "text", 200)
 	for command, v := range printed {
-		args := map[string][]string{"lock": {"x"}, "yield": {"-wait", "0s", "x"}, "close-session": {"x"}, "force-release": {"x", "1"}}[command]
+		args := map[string][]string{
+			"election": {"x"}, "job": {"x"}, "retry": {"x"},
+			"lock": {"x"}, "yield": {"-wait", "0s", "x"}, "close-session": {"x"}, "force-release": {"x", "1"},
+		}[command]
 		switch command {
 		case "inspect", "backup", "restore", "watch": // see their own tests
 			continue

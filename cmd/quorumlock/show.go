@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/url"
 	"slices"
 	"strings"
 
@@ -29,88 +28,39 @@ func firstError(err error, next func() error) error {
 	return next()
 }
 
-const pageSize = "500" // the most items that the dashboard returns per request
-
-// listCommand returns a command that fetches a paginated list from the dashboard and prints it. The command's optional
-// argument is sent as searchParam. head is the table's header row. split returns the items of a page and the cursor of
-// the next page.
-func listCommand[P, T any](t *tool, path, searchParam, head string, split func(P) ([]T, string), formatRow func(T) string) func(context.Context, []string) error {
-	t.addDashboardFlags()
-	limit := t.flags.Int("limit", 1000, "show at most this `number`; 0 for all")
-	return func(ctx context.Context, args []string) error {
-		match, err := optionalArg(args)
-		if *limit < 0 {
-			err = fmt.Errorf("%w: -limit is %d: must be positive, or 0 for all", errUsage, *limit)
-		}
-		if err := firstError(err, t.dashboardAPI.init); err != nil {
-			return err
-		}
-		out, more := &listing[T]{t: t, formatRow: formatRow, rows: []string{head}}, true
-		for q := (url.Values{searchParam: {match}, "limit": {pageSize}}); more && (*limit == 0 || out.count < *limit); {
-			var page P
-			if err := t.dashboardAPI.get(ctx, path, q, &page); err != nil {
-				return out.abort(err)
-			}
-			items, next := split(page)
-			more = next != ""
-			if t.dashboardAPI.stale.Load() {
-				markStale(items)
-				if out.count == 0 {
-					out.rows[0] = staleHeadings.Replace(head)
-				}
-			}
-			if left := *limit - out.count; *limit > 0 && len(items) > left {
-				items, more = items[:left], true
-			}
-			if err := out.add(items); err != nil {
-				return err
-			}
-			q.Set("after", next)
-		}
-		err = out.finish()
-		if more && err == nil {
-			_, err = fmt.Fprintf(t.errOut, "There are more than %d: raise -limit, or narrow the search.\n", *limit)
-		}
-		return err
-	}
-}
-
 func (t *tool) locks() func(context.Context, []string) error {
-	return listCommand(t, "locks.json", "prefix", "NAME\tSTATE\tMODE\tHELD BY\tTOKEN\tHELD FOR\tWAITERS",
-		func(p api.Locks) ([]api.Lock, string) { return p.Locks, p.Next },
-		func(l api.Lock) string {
+	return list[api.Locks, api.Lock]{
+		path: "locks.json", searchParam: "prefix",
+		head:  "NAME\tSTATE\tMODE\tHELD BY\tTOKEN\tHELD FOR\tWAITERS",
+		split: func(p api.Locks) ([]api.Lock, string) { return p.Locks, p.Next },
+		formatRow: func(l api.Lock) string {
 			h := firstHolder(l)
 			return formatCells(shellQuote(l.Name), lockState(l), l.Mode, h.Owner, h.Token, heldFor(h, l.Stale), l.WaiterCount)
-		})
-}
-
-func (t *tool) elections() func(context.Context, []string) error {
-	return listCommand(t, "elections.json", "prefix", "NAME\tLEADER\tVALUE\tTOKEN\tLEADER FOR\tCANDIDATES",
-		func(p api.Elections) ([]api.Lock, string) { return p.Elections, p.Next },
-		func(l api.Lock) string {
-			if l.Spread != nil {
-				return formatSpreadRow(l)
-			}
-			h := firstHolder(l)
-			return formatCells(shellQuote(l.Name), h.Owner, h.Value, h.Token, heldFor(h, l.Stale), l.WaiterCount)
-		})
+		},
+	}.command(t)
 }
 
 func (t *tool) sessions() func(context.Context, []string) error {
-	return listCommand(t, "sessions.json", "owner", "OWNER\tSESSION\tPROCESS\tOPEN FOR\tTTL\tHOLDS\tWAITS",
-		func(p api.Sessions) ([]api.Session, string) { return p.Sessions, p.Next },
-		func(s api.Session) string {
+	return list[api.Sessions, api.Session]{
+		path: "sessions.json", searchParam: "owner",
+		head:  "OWNER\tSESSION\tPROCESS\tOPEN FOR\tTTL\tHOLDS\tWAITS",
+		split: func(p api.Sessions) ([]api.Session, string) { return p.Sessions, p.Next },
+		formatRow: func(s api.Session) string {
 			return formatCells(s.Owner, s.ID, processName(s.Replica, s.Client, s.InstanceName), ongoingAge(s.OpenedAt, s.Stale), s.TTL, s.Holds, s.Waits)
-		})
+		},
+	}.command(t)
 }
 
 func (t *tool) clients() func(context.Context, []string) error {
-	return listCommand(t, "clients.json", "owner", "OWNER\tCLIENT\tREPLICA\tCONNECTED FOR\tRENEWED\tSESSIONS\tHOLDS\tWAITS",
-		func(p api.Clients) ([]api.Client, string) { return p.Clients, p.Next },
-		func(c api.Client) string {
+	return list[api.Clients, api.Client]{
+		path: "clients.json", searchParam: "owner",
+		head:  "OWNER\tCLIENT\tREPLICA\tCONNECTED FOR\tRENEWED\tSESSIONS\tHOLDS\tWAITS",
+		split: func(p api.Clients) ([]api.Client, string) { return p.Clients, p.Next },
+		formatRow: func(c api.Client) string {
 			return formatCells(c.Owner, nameOrID(c.InstanceName, c.Client), nameOrID(c.ReplicaName, c.Replica), ongoingAge(c.LinkedAt, c.Stale),
 				formatAge(c.RenewedAt), c.Sessions, c.Holds, c.Waits)
-		})
+		},
+	}.command(t)
 }
 
 // lockState returns the state of a lock in the same words as the dashboard's locks page.
@@ -150,12 +100,8 @@ func heldFor(h api.Holder, stale bool) string {
 func (t *tool) lock() func(context.Context, []string) error {
 	t.addDashboardFlags()
 	return func(ctx context.Context, args []string) error {
-		name, err := requiredArg(args, "which lock?")
-		if err := firstError(err, t.dashboardAPI.init); err != nil {
-			return err
-		}
-		var l api.Lock
-		if err := t.dashboardAPI.get(ctx, "lock.json", url.Values{"name": {name}}, &l); err != nil {
+		l, err := readNamed[api.Lock](ctx, t, "lock.json", "which lock?", args)
+		if err != nil {
 			return err
 		}
 		state, holds, waits := "is "+lockState(l), "holds", "waits"
@@ -176,6 +122,9 @@ func (t *tool) lock() func(context.Context, []string) error {
 		text := fmt.Sprintf("%s %s, %d waiting%s\n", shellQuote(l.Name), state, l.WaiterCount, tier)
 		if len(rows) > 0 {
 			text += formatTable("\tOWNER\tSESSION\tPROCESS\tMODE\tTOKEN\tAGE", rows...)
+		}
+		if e := l.Election; e != nil && e.State != api.StateRunning && !l.Stale { // "held" alone would read as healthy
+			text += api.Printable(joinKnown(": ", e.State, formatElectionError(*e))) + formatStep("see the details with", "election "+asArgument(l.Name))
 		}
 		err = t.printResult(l, text)
 		if isCut := len(l.Waiters) < l.WaiterCount; isCut && err == nil && !t.json {
@@ -201,7 +150,7 @@ func processName(id uint64, isClient bool, instance string) string {
 func nameOrID(instance string, id uint64) string { return cmp.Or(instance, nonZero(id)) }
 
 // nonZero formats a number that is 0 if it is unknown.
-func nonZero(n uint64) string { return strings.TrimPrefix(fmt.Sprint(n), "0") }
+func nonZero[N int | uint64](n N) string { return strings.TrimPrefix(fmt.Sprint(n), "0") }
 
 // busiest implements "quorumlock busiest", which lists the most requested lock names. Each replica counts only its own
 // requests, so the command queries all of them.
@@ -222,7 +171,7 @@ func (t *tool) busiest() func(context.Context, []string) error {
 			var b api.Busiest
 			if err := t.dashboardAPI.getFrom(ctx, u, "busiest.json", nil /* query */, &b); err != nil {
 				errs = joinErrors(errs, err)
-				fmt.Fprintf(&failures, "%s: %s\n", describeFailure(isRefused(err)), api.Printable(err.Error()))
+				fmt.Fprintf(&failures, "%s: %s\n", describeFailure(err), api.Printable(err.Error()))
 				continue
 			}
 			all = append(all, b)

@@ -25,7 +25,18 @@ func formatSpreadRow(l api.Lock) string {
 		shares = append(shares, formatShare(p))
 	}
 	value := formatKeyCounts(s) + "; " + strings.Join(shares, ", ")
-	return formatCells(shellQuote(l.Name), countOf(len(s.Processes), "process", "processes"), value, "", "", l.WaiterCount)
+	return formatCells(shellQuote(l.Name), countProcesses(len(s.Processes)), value, "", "", l.WaiterCount, lastKnown(spreadState(s), l.Stale), "")
+}
+
+// spreadState returns the worst state of a spread's keys.
+func spreadState(s *api.Spread) string {
+	switch {
+	case s.Failing > 0:
+		return api.StateFailing
+	case s.Leaderless > 0:
+		return api.StateNoLeader
+	}
+	return api.StateRunning
 }
 
 // formatKeyCounts returns a text such as "9 of 10 keys, 1 without a leader (acme)".
@@ -81,6 +92,8 @@ func formatShare(p api.SpreadProcess) string {
 	}
 	return text
 }
+
+func countProcesses(n int) string { return countOf(n, "process", "processes") }
 
 func countOf(n int, singular, plural string) string {
 	if n == 1 {

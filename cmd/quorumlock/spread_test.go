@@ -40,7 +40,7 @@ func TestElectionsShowsASpreadInOneRow(t *testing.T) {
 		synctest.Wait()
 
 		_, out, errs := tried(t, "elections", "-url", url)
-		require.Regexp(t, `^NAME .* CANDIDATES\n'tenant/#spread'  1 process  3 keys, 1 failing \('broken one'\); web: 3 \(1 failing\)  -  +-  +0\n$`, out, errs)
+		require.Regexp(t, `^NAME .* CANDIDATES +STATE +ERROR\n'tenant/#spread'  1 process  3 keys, 1 failing \('broken one'\); web: 3 \(1 failing\)  -  +-  +0 +failing +-\n$`, out, errs)
 
 		_, out, errs = tried(t, "elections", "-url", url, "tenant/acme")
 		require.Regexp(t, `\ntenant/acme  web `, out, errs)
@@ -103,7 +103,7 @@ func TestSpreadRowKeepsTheColumns(t *testing.T) {
 	}})
 	value := `5 of 10 keys, 1 failing, 5 without a leader (a $'b\x09' ...); web-1: 4, web-2: 1 (new, 1 failing), session 3.1.2: 0 (no list of keys), ` +
 		`web-4: 0 (keys fail here)`
-	require.Equal(t, []string{"'t/#spread'", "4 processes", value, "-", "-", "0"}, strings.Split(row, "\t"))
+	require.Equal(t, []string{"'t/#spread'", "4 processes", value, "-", "-", "0", "failing", "-"}, strings.Split(row, "\t"))
 }
 
 // A dashboard of an earlier release does not know spreads.

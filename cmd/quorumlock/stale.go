@@ -24,11 +24,23 @@ func ongoingAge(since time.Time, stale bool) string {
 	return formatAge(since)
 }
 
+// lastKnown puts a stale state into the past.
+func lastKnown(state string, stale bool) string {
+	if stale {
+		return prefixKnown("was ", state)
+	}
+	return state
+}
+
 // markStale sets the field Stale of each item that has one. The tool prints the items without their page, which has the mark.
 func markStale[T any](items []T) {
 	for i := range items {
 		switch item := any(&items[i]).(type) {
 		case *api.Lock:
+			item.Stale = true
+		case *api.Election:
+			item.Stale = true
+		case *api.Job:
 			item.Stale = true
 		case *api.Session:
 			item.Stale = true

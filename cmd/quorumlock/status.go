@@ -21,9 +21,12 @@ type replicaStatus struct {
 	Refused bool `json:"refused,omitempty"`
 	// The other queried URLs that are known to belong to a different cluster.
 	OtherClusters []string `json:"otherClusters,omitempty"`
+
+	failure string // the words for Error in the table
 }
 
-// status implements "quorumlock status", which queries every dashboard and prints each replica's view of the cluster.
+// status implements "quorumlock status", which queries every dashboard. It prints the work that fails, and then each
+// replica's view of the cluster.
 func (t *tool) status() func(context.Context, []string) error {
 	t.addDashboardFlags()
 	return func(ctx context.Context, args []string) error {
@@ -36,7 +39,7 @@ func (t *tool) status() func(context.Context, []string) error {
 			wg.Go(func() { // concurrently, so that a replica that is down delays no other
 				all[i] = replicaStatus{URL: u.Redacted(), Cluster: new(api.Cluster)}
 				if err := t.dashboardAPI.getFrom(ctx, u, "cluster.json", nil /* query */, all[i].Cluster); err != nil {
-					all[i] = replicaStatus{URL: u.Redacted(), Error: err.Error(), Refused: isRefused(err)}
+					all[i] = replicaStatus{URL: u.Redacted(), Error: err.Error(), Refused: isRefused(err), failure: describeFailure(err)}
 				}
 			})
 		}
@@ -77,19 +80,19 @@ func formatStatus(all []replicaStatus) string {
 	var best api.Cluster // the response from which the tables of the whole cluster come
 	for _, s := range all {
 		if s.Cluster == nil {
-			rows = append(rows, formatCells(s.URL, "", describeFailure(s.Refused)))
+			rows = append(rows, formatCells(s.URL, "", s.failure))
 			continue
 		}
 		if viewRank(s.Cluster) > viewRank(&best) {
 			best = *s.Cluster
 		}
 		row := formatCells(s.URL, cmp.Or(nameOrID(s.InstanceName, s.Replica), "no id"), s.Health)
-		switch {
-		case lacksID(s.Cluster):
-		case len(s.Groups) == 1:
-			row += "\t" + formatGroup(s.Groups[0], s.Instance)
-		default:
-			row += strings.Repeat("\tbelow", 5)
+		if !lacksID(s.Cluster) {
+			leader := "below"
+			if len(s.Groups) == 1 {
+				leader, _, _ = strings.Cut(formatGroup(s.Groups[0], s.Instance), "\t")
+			}
+			row += "\t" + leader
 			for i, g := range s.Groups {
 				groups = append(groups, formatCells(s.URL, i, formatQuorum(g))+"\t"+formatGroup(g, s.Instance))
 			}
@@ -100,7 +103,7 @@ func formatStatus(all []replicaStatus) string {
 	if best.InstanceName != "" {
 		process = "INSTANCE"
 	}
-	text := formatTable("URL\t"+process+"\tHEALTH\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", rows...)
+	text := formatFailingWork(all) + formatTable("URL\t"+process+"\tHEALTH\tLEADER", rows...)
 	text += formatWarnings("different clusters: ", otherClusterWarnings(all))
 	warnings, details := statusWarnings(all)
 	text += formatWarnings("" /* prefix */, warnings)
@@ -118,9 +121,6 @@ func formatStatus(all []replicaStatus) string {
 	if len(best.Instances) > 0 {
 		text += "\n" + formatMembers(best, 0 /* nameColumn */)
 	}
-	if len(groups) > 0 {
-		text += "\n" + formatTable("URL\tGROUP\tQUORUM\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", groups...)
-	}
 	if len(best.Slots) > 0 {
 		text += "\n" + formatSlots(best.Slots)
 	}
@@ -129,6 +129,9 @@ func formatStatus(all []replicaStatus) string {
 	}
 	if lines := formatPeerAuthentication(all); lines != "" {
 		text += "\n" + lines
+	}
+	if len(groups) > 0 {
+		text += "\n" + formatTable("URL\tGROUP\tQUORUM\tLEADER\tTERM\tAPPLIED\tLOCKS\tTOKEN", groups...)
 	}
 	return text
 }
@@ -170,7 +173,7 @@ func statusWarnings(all []replicaStatus) (lines, details []string) {
 	kind, text, reportedBy := "replica", make(map[string]string), make(map[string][]string)
 	for _, s := range all {
 		if s.Cluster == nil {
-			lines = append(lines, describeFailure(s.Refused)+": "+s.Error)
+			lines = append(lines, s.failure+": "+s.Error)
 			continue
 		}
 		if s.InstanceName != "" {

@@ -85,10 +85,9 @@ func formatCells(cells ...any) string {
 // shellQuote quotes a name so that it can be pasted into a shell. Where single quotes are not enough it uses $'...',
 // which bash, zsh and ksh support.
 func shellQuote(name string) string {
-	plain, printable := true, utf8.ValidString(name)
+	plain, printable := true, api.Printable(name) == name && !strings.Contains(name, "'")
 	for _, r := range name {
 		plain = plain && (unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("_@%+:,./-", r))
-		printable = printable && unicode.IsPrint(r) && r != '\''
 	}
 	switch {
 	case plain:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -25,23 +24,27 @@ type yieldReport struct {
 // exit code says only whether the request was made, as scripts expect.
 func (t *tool) yield() func(context.Context, []string) error {
 	prepare := t.addRequestFlags()
-	wait := t.flags.Duration("wait", 5*time.Second, "wait at most this long for the holders to release the lock")
+	wait := t.flags.Duration("wait", 5*time.Second, "wait at most this long for the holders to release the lock;\n"+
+		"for a key of a spread, wait for its next holder, by default "+keyYieldWait.String())
 	return func(ctx context.Context, args []string) error {
-		if *wait < 0 {
-			return fmt.Errorf("%w: -wait is %v: must not be negative", errUsage, *wait)
+		if err := checkWait(*wait); err != nil {
+			return err
 		}
 		fields, err := prepare(yieldAction, args)
 		if err != nil {
 			return err
 		}
 		name := args[0]
-		before, readErr := t.readCurrentLock(ctx, name) // a proxy may allow the request although it refuses this read
+		before, readErr := readCurrent[api.Lock](ctx, t, "lock.json", name) // a proxy may allow the request although it refuses this read
 		result, err := t.performAction(ctx, yieldAction, fields)
 		if err != nil {
-			return err
+			return t.adviseOnConflict(ctx, name, err)
 		}
 		if readErr == nil && len(before.Holders) == 0 {
 			readErr = errors.New("the lock was granted just before the request")
+		}
+		if isKey(before) && !isGiven(t.flags, "wait") {
+			*wait = keyYieldWait
 		}
 		report := unknownYield(name, readErr)
 		if readErr == nil {
@@ -52,19 +55,11 @@ func (t *tool) yield() func(context.Context, []string) error {
 	}
 }
 
-// readCurrentLock reads a lock, and fails rather than return a stale state.
-func (t *tool) readCurrentLock(ctx context.Context, name string) (l api.Lock, err error) {
-	err = t.dashboardAPI.get(ctx, "lock.json", url.Values{"name": {name}}, &l)
-	if t.dashboardAPI.stale.Swap(false) { // no stale data is printed, so suppress the warning
-		return l, errors.New("there is no quorum")
-	}
-	return l, err
-}
-
-// awaitYield reads the lock until none of its holders before the request has it, or wait has passed.
+// awaitYield reads the lock until none of its holders before the request has it, or wait has passed. For a key, it
+// also waits for the next holder.
 func (t *tool) awaitYield(ctx context.Context, name string, before api.Lock, wait time.Duration) yieldReport {
 	for deadline := time.Now().Add(wait); ; {
-		l, err := t.readCurrentLock(ctx, name)
+		l, err := readCurrent[api.Lock](ctx, t, "lock.json", name)
 		if err != nil {
 			return unknownYield(name, err)
 		}
@@ -73,22 +68,22 @@ func (t *tool) awaitYield(ctx context.Context, name string, before api.Lock, wai
 		remaining := slices.DeleteFunc(slices.Clone(l.Holders), func(h api.Holder) bool {
 			return !slices.ContainsFunc(before.Holders, func(a api.Holder) bool { return a.Session == h.Session && a.Hold == h.Hold })
 		})
+		isLate := !time.Now().Before(deadline)
+		isMoving := isKey(before) && len(l.Holders) == 0 && l.DelayedUntil.IsZero()
 		switch {
-		case len(remaining) == 0:
-			return endedYield(name, before, l)
-		case !time.Now().Before(deadline):
-			return ignoredYield(name, remaining, wait)
+		case len(remaining) == 0 && (isLate || !isMoving):
+			return endedYield(name, before, l, wait)
+		case isLate:
+			return ignoredYield(name, remaining, wait, t.ignoredYieldAdvice(ctx, name, before))
 		}
-		select {
-		case <-time.After(min(yieldPollInterval, time.Until(deadline))):
-		case <-ctx.Done():
-			return unknownYield(name, ctx.Err())
+		if err := pause(ctx, min(yieldPollInterval, time.Until(deadline))); err != nil {
+			return unknownYield(name, err)
 		}
 	}
 }
 
 // endedYield reports that the former holders are gone. Only a lock delay shows that they lost the lock instead of releasing it.
-func endedYield(name string, before, l api.Lock) yieldReport {
+func endedYield(name string, before, l api.Lock, waited time.Duration) yieldReport {
 	owners := api.Printable(firstHolder(before).Owner)
 	switch {
 	case l.DelayedUntil.IsZero():
@@ -97,6 +92,9 @@ func endedYield(name string, before, l api.Lock) yieldReport {
 	default:
 		return yieldReport{"lost", fmt.Sprintf("not released: %s has lost %s, and may still be working. The lock is in its lock delay.", owners, shellQuote(name))}
 	}
+	if isKey(before) {
+		return yieldReport{"released", releasedKey(before, l, waited)}
+	}
 	now := "nobody holds it now"
 	if h := firstHolder(l); len(l.Holders) > 0 {
 		now = fmt.Sprintf("it is now held by %s, with token %s", h.Owner, h.Token)
@@ -104,22 +102,33 @@ func endedYield(name string, before, l api.Lock) yieldReport {
 	return yieldReport{"released", fmt.Sprintf("done: %s: the hold of %s on %s has ended; %s", yieldAction.path, owners, shellQuote(name), api.Printable(now))}
 }
 
-func ignoredYield(name string, remaining []api.Holder, waited time.Duration) yieldReport {
+func ignoredYield(name string, remaining []api.Holder, waited time.Duration, advice string) yieldReport {
 	owners := firstHolder(api.Lock{Holders: remaining}).Owner
 	return yieldReport{"held", fmt.Sprintf(`not released: %s is still held by %s, %v after the request.
-The holder may still be finishing, or may ignore requests, as election.Run does without the option election.Yield.
-Next step: check again with
-    quorumlock lock %s
-If it is still held and quorumlock status says ok, shut down the holder's process.
+%s
 As a last resort, end the hold, although the holder may keep working:
-    quorumlock force-release %[4]s %s`,
-		shellQuote(name), api.Printable(owners), waited, asArgument(name), shellQuote(remaining[0].Token))}
+    quorumlock force-release %s %s`,
+		shellQuote(name), api.Printable(owners), waited, advice, asArgument(name), shellQuote(remaining[0].Token))}
+}
+
+// ignoredYieldAdvice says why the holders of l may have kept it, and what to check.
+func (t *tool) ignoredYieldAdvice(ctx context.Context, name string, l api.Lock) string {
+	if isKey(l) {
+		return ignoredKeyAdvice(l)
+	}
+	cause := "The holder may still be finishing, or may ignore requests, as election.Run does without the option election.Yield."
+	if l.Election == nil { // an earlier release does not say whether a lock is a key
+		if _, err := readCurrent[api.Election](ctx, t, "election.json", name); errors.Is(err, errEarlierRelease) {
+			cause += "\nThe dashboard runs an earlier release, in which a key of a spread ignores all requests."
+		}
+	}
+	return cause + stepAfterLine("check again with", "lock "+asArgument(name)) +
+		"\nIf it is still held and quorumlock status says ok, shut down the holder's process."
 }
 
 func unknownYield(name string, cause error) yieldReport {
-	return yieldReport{"unknown", fmt.Sprintf(`requested: the holders were asked to release the lock, but the result is unknown: %s
-Next step: check with
-    quorumlock lock %s`, api.Printable(fmt.Sprint(cause)), asArgument(name))}
+	return yieldReport{"unknown", "requested: the holders were asked to release the lock, but the result is unknown: " +
+		api.Printable(fmt.Sprint(cause)) + stepAfterLine("check with", "lock "+asArgument(name))}
 }
 
 // asArgument returns name as the first argument of a command that the operator can paste.

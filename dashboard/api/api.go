@@ -37,6 +37,9 @@ type Cluster struct {
 	InstanceName string    `json:"instanceName,omitempty"` // of this process, as in Member
 	Instances    []Member  `json:"instances,omitempty"`    // with Options.Discover, all instances by name; "replica" is 0 for one that hosts none
 
+	// The keys, singletons and jobs that fail, in whichever process. Absent if none does.
+	Failing *Failing `json:"failing,omitempty"`
+
 	// The last 32 membership changes that this replica has seen since it started, newest first. Only a replica with
 	// Options.Peers or Options.Discover records them.
 	MemberChanges []MemberChange `json:"memberChanges,omitempty"`
@@ -121,6 +124,9 @@ type Done struct {
 
 	// Set only by "raise-tokens": the token to which the cluster's tokens were raised.
 	Floor string `json:"floor,omitempty"`
+
+	// Set only by "run-job", once a process has taken the request.
+	Run *RequestedRun `json:"run,omitempty"`
 }
 
 // Locks are locks.json: a page of the locks in use, by name.
@@ -157,6 +163,9 @@ type Lock struct {
 
 	// Set if this is the shared lock of a spread. Only in elections.json and in the "spreads" of cluster.json.
 	Spread *Spread `json:"spread,omitempty"`
+
+	// Set if the lock is that of a singleton or a key. Only in lock.json, elections.json and the "elections" of cluster.json.
+	Election *Election `json:"election,omitempty"`
 
 	// Only in lock.json: the lock's recent changes that this replica has recorded, newest first, and the time since
 	// which that list is complete.
@@ -268,13 +277,14 @@ type OneSession struct {
 	Cut    bool   `json:"cut,omitempty"` // whether the lists are truncated
 }
 
-// Elections are elections.json: the locks that look like leader elections, because a holder or a waiter publishes a
-// value. A spread is listed as its shared lock. Its keys are listed only with "all", or with a prefix that is longer than
-// the spread's.
+// Elections are elections.json: the locks that look like leader elections, because a waiter publishes a value, or else
+// the holder. A spread is listed as its shared lock. Its keys are listed only with "all", with "find", or with a prefix that is
+// longer than the spread's. A singleton that fails in all processes is listed although it has no lock.
 type Elections struct {
 	Stale     bool   `json:"stale,omitempty"` // there is no quorum, so the data is the replica's last known state
 	Prefix    string `json:"prefix"`
-	All       bool   `json:"all,omitempty"` // whether the filter is off and all locks are listed, to find elections that publish no value
+	Find      string `json:"find,omitempty"` // search text, as in Locks; it also finds the keys of spreads
+	All       bool   `json:"all,omitempty"`  // whether the filter is off and all locks are listed, to find elections that publish no value
 	Limit     int    `json:"limit"`
 	After     string `json:"after,omitempty"`    // cursor: the page starts after this name
 	Previous  string `json:"previous,omitempty"` // the "after" cursor of the previous page; empty if that is the first page
@@ -295,40 +305,6 @@ type BusyName struct {
 	Name  string `json:"name"`
 	Calls uint64 `json:"calls"` // the estimated number of requests
 	Over  uint64 `json:"over"`  // the maximum overcount: the true number is between Calls - Over and Calls
-}
-
-// Jobs are jobs.json: a page of the scheduled jobs, by name.
-type Jobs struct {
-	Stale    bool   `json:"stale,omitempty"` // there is no quorum, so the data is the replica's last known state
-	Prefix   string `json:"prefix"`
-	Limit    int    `json:"limit"`
-	After    string `json:"after,omitempty"`    // cursor: the page starts after this name
-	Previous string `json:"previous,omitempty"` // the "after" cursor of the previous page; empty if that is the first page
-	Next     string `json:"next,omitempty"`     // the "after" cursor of the next page, if any
-	Jobs     []Job  `json:"jobs"`
-}
-
-// A Job is a scheduled job with its last claimed tick. A tick is the ID of one run, usually its planned time. The first
-// process to claim a tick runs the job.
-type Job struct {
-	Name         string        `json:"name"`
-	Tick         string        `json:"tick"`
-	Replica      uint64        `json:"replica"`                    // the process that claimed the tick
-	Client       bool          `json:"client,omitempty"`           // whether the process is a client, without a replica
-	ClaimedAt    time.Time     `json:"claimedAt"`                  // by that process's clock
-	Ahead        time.Duration `json:"aheadNanoseconds,omitempty"` // if the tick is a timestamp in the future, the time until then; the job cannot run meanwhile
-	InstanceName string        `json:"instanceName,omitempty"`     // as in Member
-
-	Planned time.Time `json:"planned,omitzero"`  // the tick as a time, if it looks like one
-	Skipped bool      `json:"skipped,omitempty"` // nobody got the run, because it was planned before this cluster began
-	Failed  bool      `json:"failed,omitempty"`  // the run, which is one of election.Cron, has failed or lost its process
-	Running bool      `json:"running,omitempty"` // such a run has no outcome yet
-
-	// At most one of these is set.
-	Owner    string `json:"owner,omitempty"`    // of the claiming client's sessions, by default "host/pid"; absent if it had none, or they differ
-	Address  string `json:"address,omitempty"`  // of the claiming replica
-	Departed bool   `json:"departed,omitempty"` // the process has left the cluster, or has come back under another number
-	Restored bool   `json:"restored,omitempty"` // the tick is from a backup or an earlier cluster, and "replica" has only restored it
 }
 
 // A Change is an event in the "events" stream, or in the history that a replica records.

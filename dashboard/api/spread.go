@@ -4,7 +4,7 @@ package api
 // lock whose name is the prefix followed by "#spread".
 type Spread struct {
 	Prefix string `json:"prefix"`
-	Keys   int    `json:"keys"` // length of the list of keys; of the longest list, if the processes disagree
+	Keys   int    `json:"keys"` // keys that any process lists; an estimate if the lists differ
 	Held   int    `json:"held"` // keys that the processes hold, including failing keys
 
 	Failing        int      `json:"failing"`                  // keys whose function keeps failing

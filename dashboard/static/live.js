@@ -2,6 +2,8 @@
 "use strict";
 
 const most = 200; // entries that are kept
+const maxSilence = 10000; // in ms; the server sends something about every 3 s
+const reconnectDelay = 2000;
 const feed = document.getElementById("feed");
 const status = document.getElementById("status");
 const pause = document.getElementById("pause");
@@ -14,9 +16,16 @@ function element(tag, className, text) {
   return e;
 }
 
+// These are invisible parts of ordinary text, as in api.Printable: joiners, the ideographic space, and the tags of a flag.
+const visible = String.raw`[^\p{C}\p{Z}]`;
+const nonASCII = String.raw`[^\p{C}\p{Z}\p{ASCII}]`;
+const ordinary = String.raw`(?<=${nonASCII})[\u200c\u200d](?=${visible})|(?<=${visible})[\u200c\u200d](?=${nonASCII})|` +
+  String.raw`(?<=${visible})\u3000(?=${visible})|\u{1f3f4}[\u{e0061}-\u{e007a}]{5}\u{e007f}`;
+const invisible = new RegExp(String.raw`(${ordinary})|(?! )[\p{C}\p{Z}]`, "gu");
+
 // What cannot be seen is shown as its number, and spaces that one would not notice as ␣.
 function show(s) {
-  return s.replace(/[\p{C}\p{Zl}\p{Zp}]/gu, (c) => "\\u{" + c.codePointAt(0).toString(16) + "}")
+  return s.replace(invisible, (c, kept) => kept ?? "\\u{" + c.codePointAt(0).toString(16) + "}")
     .replace(/^ +| +$| {2,}/g, (spaces) => "␣".repeat(spaces.length));
 }
 
@@ -35,6 +44,7 @@ function details(c) {
   if (c.cause) parts.push(show(c.cause.replace(/^quorumlock: /, "")));
   if (c.kind === "skipped") parts.push(c.count + " events skipped: too many to display");
   if (c.kind === "missed") parts.push("some events were missed");
+  if (c.kind === "gap") parts.push("the connection was lost: events are missing here");
   return parts.join(" · ");
 }
 
@@ -81,16 +91,41 @@ pause.addEventListener("click", () => {
   if (!paused) add(waiting.splice(0));
 });
 
-const source = new EventSource("events" + location.search);
-source.onopen = () => tell("connected", "");
-source.onerror = () => tell(source.readyState === EventSource.CLOSED ? "refused" : "reconnecting", "warn");
-source.onmessage = (m) => {
-  const c = JSON.parse(m.data);
-  if (c.kind === "synced") return tell("live", "good");
+function receive(c) {
   if (pause.getAttribute("aria-pressed") === "true") {
     waiting.push(c);
     waiting = waiting.slice(-most);
   } else {
     add([c]);
   }
-};
+}
+
+// connect keeps a stream open. A browser would give up after an error status, and never notice a stalled server.
+function connect() {
+  const source = new EventSource("events" + location.search);
+  let wasLive = false;
+  let watchdog = setTimeout(reconnect, maxSilence);
+  function heard() {
+    clearTimeout(watchdog);
+    watchdog = setTimeout(reconnect, maxSilence);
+  }
+  function reconnect() {
+    clearTimeout(watchdog);
+    source.close();
+    tell("reconnecting", "warn");
+    if (wasLive) receive({ kind: "gap", at: new Date().toISOString() });
+    setTimeout(connect, reconnectDelay);
+  }
+  source.onopen = () => tell("connected", "");
+  source.onerror = reconnect;
+  source.addEventListener("quiet", heard);
+  source.onmessage = (m) => {
+    heard();
+    const c = JSON.parse(m.data);
+    if (c.kind !== "synced") return receive(c);
+    wasLive = true;
+    tell("live", "good");
+  };
+}
+
+connect();

@@ -31,7 +31,7 @@ func fill(ctx context.Context, nodes []*quorumlock.Node) error {
 		if _, err := leader.Acquire(ctx, "leader/"+job, quorumlock.Value(fmt.Sprintf("10.0.4.%d:8080", 11+i))); err != nil {
 			return err
 		}
-		wait(ctx, leader, nodes, "leader/"+job)
+		wait(ctx, leader, nodes, "leader/"+job, quorumlock.Value("standby")) // a waiter without a value is no candidate
 	}
 	for i, n := range nodes {
 		if _, err := n.Acquire(ctx, "tariffs", quorumlock.Shared()); err != nil {
@@ -51,7 +51,7 @@ func fill(ctx context.Context, nodes []*quorumlock.Node) error {
 }
 
 // wait lets all nodes but one wait in the queue, until ctx ends.
-func wait(ctx context.Context, not *quorumlock.Node, nodes []*quorumlock.Node, name string) {
+func wait(ctx context.Context, not *quorumlock.Node, nodes []*quorumlock.Node, name string, opts ...quorumlock.AcquireOption) {
 	for _, n := range nodes {
 		if n != not {
 			go func() {
@@ -59,7 +59,7 @@ func wait(ctx context.Context, not *quorumlock.Node, nodes []*quorumlock.Node, n
 				_ = n.Do(ctx, name, func(ctx context.Context, _ fencing.Token) error {
 					<-ctx.Done()
 					return nil
-				})
+				}, opts...)
 			}()
 		}
 	}
