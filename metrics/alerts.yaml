@@ -113,7 +113,7 @@ groups:
           severity: warning
         annotations:
           summary: The singleton {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} keeps failing
-          description: Its function or its health check fails again and again, or it keeps losing its lock. The log has the errors. The alert ends once a process leads, and nothing has failed for ten minutes.
+          description: Its function or its health check fails again and again, or it keeps losing its lock. `quorumlock election NAME` shows the last error, and `quorumlock retry NAME` ends the backoff. The alert ends once a process leads, and nothing has failed for ten minutes.
       - alert: QuorumlockSpreadLeaderless
         # Every process that lists a key reports it. A hand-off is too short to be counted.
         expr: max by (job, name, exported_name) (quorumlock_spread_keys_leaderless) > 0
@@ -122,7 +122,7 @@ groups:
           severity: warning
         annotations:
           summary: Keys of the spread {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} have no leader
-          description: "{{ $value }} keys run nowhere. `quorumlock elections` names some of them, and shows which processes take no keys. `quorumlock lock` shows if something else holds a key's lock."
+          description: "{{ $value }} keys run nowhere. `quorumlock failing` lists them, and `quorumlock elections` shows which processes take no keys. `quorumlock lock NAME` shows if something else holds a key's lock."
       - alert: QuorumlockSpreadFailing
         # A failing key keeps its lock, so the alert above misses it. The range bridges its move to another process.
         expr: max by (job, name, exported_name) (max_over_time(quorumlock_spread_keys_failing[1m])) > 0
@@ -131,7 +131,21 @@ groups:
           severity: warning
         annotations:
           summary: Keys of the spread {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} keep failing
-          description: "`quorumlock elections` names some of the keys, and their processes. `quorumlock status` shows the last error of such a process."
+          description: "`quorumlock failing` lists the keys with their processes and errors. `quorumlock election NAME` shows one key, and `quorumlock retry NAME` ends its backoff."
+      - alert: QuorumlockSpreadManyFailing
+        # A fifth of the keys must fail. In a small spread that is only a key or two, so it also takes five keys, or else all.
+        # The sum comes before the range, because a key that moves would otherwise count in both processes. The delay lets a
+        # single broken process give its keys away.
+        expr: |
+          max_over_time(sum by (job, name, exported_name) (quorumlock_spread_keys_failing)[1m:15s])
+            >= max by (job, name, exported_name) (max_over_time(quorumlock_spread_keys[1m]) > 0) / 5
+            >= clamp_max(max by (job, name, exported_name) (max_over_time(quorumlock_spread_keys[1m])), 5)
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: A large share of the keys of the spread {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} fails
+          description: "{{ $value }} keys fail, which is at least a fifth of all. Something that they all need is probably down. `quorumlock failing` lists their errors. The keys resume by themselves after the repair."
       - alert: QuorumlockSpreadDeadlyKey
         # The series vanishes with each process that the key kills, which would reset a `for`. So this asks for six of the
         # last 20 minutes. A harmless key that has died three times beside the deadly key is named for four minutes at most.
@@ -140,7 +154,7 @@ groups:
           severity: warning
         annotations:
           summary: The key {{ or $labels.exported_key $labels.key | printf "%q" }} of the spread {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} kills the processes that run it
-          description: Several processes have died soon after they started it. It is tried again after a pause, and may kill another. Take it off the list, or repair the function. The alert ends about 15 minutes after that.
+          description: Several processes have died soon after they started it. It is tried again after a pause, and may kill another. `quorumlock election NAME` shows the deaths and the next try, where NAME is the prefix and the key. Take the key off the list, or repair the function. The alert ends about 15 minutes after that.
       - alert: QuorumlockSpreadProcessFailing
         # A process on which no key works gives its keys away, so it has no failing keys. After a pause of up to five minutes
         # it tries one key, which may take five more minutes to fail. The ranges bridge that. The `for` is longer than the
@@ -244,7 +258,7 @@ groups:
           severity: warning
         annotations:
           summary: The scheduled job {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} is overdue
-          description: A run was due over ten minutes ago, and none has succeeded since. See `quorumlock jobs` and the log. The alert ends about eight minutes after a success.
+          description: A run was due over ten minutes ago, and none has succeeded since. `quorumlock job NAME` shows why, and `quorumlock jobs run NAME` starts a run now. The alert ends about eight minutes after a success.
       - alert: QuorumlockJobSkipped
         # The first line covers a skip that a process has found.
         #
@@ -261,7 +275,7 @@ groups:
           severity: warning
         annotations:
           summary: The scheduled job {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} has skipped a run
-          description: It will not be made up. The log has its planned time, in the line `runs skipped` or `no record of earlier runs`.
+          description: It will not be made up by itself. `quorumlock job NAME` shows the cause and the missed times. `quorumlock jobs run -planned TIME NAME` makes up a run.
       - alert: QuorumlockJobFailed
         # A frequent job can lose every second run, and never be overdue.
         expr: max by (job, name, exported_name) (max_over_time(quorumlock_job_last_failure_timestamp_seconds[1h])) > time() - 3600
@@ -269,4 +283,4 @@ groups:
           severity: info
         annotations:
           summary: A run of the scheduled job {{ or $labels.exported_name $labels.name }} of {{ $labels.job }} has failed
-          description: It will not be retried. The line `run failed` has its planned time and the error, and may be in the log of a pod that a deploy has replaced. The alert ends after an hour.
+          description: It will not be retried. `quorumlock job NAME` shows the error and the planned time. `quorumlock jobs run -planned TIME NAME` repeats the run. The alert ends after an hour.

@@ -93,6 +93,18 @@ func TestKeyThatFailsSlowlyAlerts(t *testing.T) {
 	})
 }
 
+func TestOutageOfAllKeysPages(t *testing.T) {
+	var isDown atomic.Bool
+	isDown.Store(true)
+	withWork(t, func(context.Context, *quorumlock.Node, string) error { return errorIf(&isDown) }, func(m *monitor) {
+		m.run(6 * time.Minute)
+		m.requireFiring("SpreadManyFailing")
+		isDown.Store(false)
+		m.run(5 * time.Minute)
+		m.requireFiring()
+	})
+}
+
 func TestAlertNamesOnlyTheKeyThatKillsItsPods(t *testing.T) {
 	var doomed atomic.Pointer[quorumlock.Node]
 	withWork(t, func(_ context.Context, n *quorumlock.Node, key string) error {

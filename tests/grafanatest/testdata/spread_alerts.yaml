@@ -68,3 +68,57 @@ tests:
       - expr: count_over_time(ALERTS{alertname=~"QuorumlockSpread.*",alertstate="firing"}[1h])
         eval_time: 1h
         exp_samples: []
+
+  - name: a fifth of the keys fail in all pods together, until minute 10
+    interval: 1m
+    input_series:
+      - {series: 'quorumlock_spread_keys{job="app",instance="a",name="tenant/"}', values: '300x15'}
+      - {series: 'quorumlock_spread_keys_failing{job="app",instance="a",name="tenant/"}', values: '20x9 0x5'}
+      - {series: 'quorumlock_spread_keys{job="app",instance="b",name="tenant/"}', values: '300x15'}
+      - {series: 'quorumlock_spread_keys_failing{job="app",instance="b",name="tenant/"}', values: '20x9 0x5'}
+      - {series: 'quorumlock_spread_keys{job="app",instance="c",name="tenant/"}', values: '300x15'}
+      - {series: 'quorumlock_spread_keys_failing{job="app",instance="c",name="tenant/"}', values: '20x9 0x5'}
+    promql_expr_test:
+      - {expr: *spreadAlerts, eval_time: 4m, exp_samples: []}
+      - expr: *spreadAlerts
+        eval_time: 6m
+        exp_samples: [{labels: '{alertname="QuorumlockSpreadManyFailing",name="tenant/"}', value: 1}]
+      - {expr: *spreadAlerts, eval_time: 12m, exp_samples: []}
+
+  - name: all keys of a small spread fail, and the program has a constant label of the same name
+    interval: 1m
+    input_series:
+      - {series: 'quorumlock_spread_keys{job="app",instance="a",name="n",exported_name="tenant/"}', values: '3x10'}
+      - {series: 'quorumlock_spread_keys_failing{job="app",instance="a",name="n",exported_name="tenant/"}', values: '2x10'}
+      - {series: 'quorumlock_spread_keys{job="app",instance="b",name="n",exported_name="tenant/"}', values: '3x10'}
+      - {series: 'quorumlock_spread_keys_failing{job="app",instance="b",name="n",exported_name="tenant/"}', values: '1x10'}
+      - {series: 'quorumlock_spread_keys{job="app",instance="a",name="n",exported_name="other/"}', values: '300x10'}
+      - {series: 'quorumlock_spread_keys_failing{job="app",instance="a",name="n",exported_name="other/"}', values: '0x10'}
+    promql_expr_test:
+      - expr: *spreadAlerts
+        eval_time: 6m
+        exp_samples: [{labels: '{alertname="QuorumlockSpreadManyFailing",name="n",exported_name="tenant/"}', value: 1}]
+
+  - name: a few failing keys, an empty list and a pod that gives its keys away page nobody
+    interval: 1m
+    input_series:
+      - {series: 'quorumlock_spread_keys{job="app",instance="a",name="one of three/"}', values: '3x20'}
+      - {series: 'quorumlock_spread_keys_failing{job="app",instance="a",name="one of three/"}', values: '1x20'}
+      - {series: 'quorumlock_spread_keys{job="app",instance="a",name="few of many/"}', values: '100000x20'}
+      - {series: 'quorumlock_spread_keys_failing{job="app",instance="a",name="few of many/"}', values: '3000x20'}
+      - {series: 'quorumlock_spread_keys{job="app",instance="a",name="empty/"}', values: '0x20'}
+      - {series: 'quorumlock_spread_keys_failing{job="app",instance="a",name="empty/"}', values: '0x20'}
+      - {series: 'quorumlock_spread_keys{job="app",instance="a",name="broken pod/"}', values: '300x20'}
+      - {series: 'quorumlock_spread_keys_failing{job="app",instance="a",name="broken pod/"}', values: '100x2 0x17'}
+      # These keys move every minute, so each is reported by both pods within the alert's range.
+      - {series: 'quorumlock_spread_keys{job="app",instance="a",name="moving/"}', values: '100x20'}
+      - {series: 'quorumlock_spread_keys_failing{job="app",instance="a",name="moving/"}', values: '15 0 15 0 15 0 15 0 15 0 15 0 15 0 15 0 15 0 15 0'}
+      - {series: 'quorumlock_spread_keys{job="app",instance="b",name="moving/"}', values: '100x20'}
+      - {series: 'quorumlock_spread_keys_failing{job="app",instance="b",name="moving/"}', values: '0 15 0 15 0 15 0 15 0 15 0 15 0 15 0 15 0 15 0 15'}
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="QuorumlockSpreadManyFailing",alertstate="firing"}[20m])
+        eval_time: 19m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="QuorumlockSpreadFailing",alertstate="firing"})
+        eval_time: 19m
+        exp_samples: [{labels: '{}', value: 3}]
