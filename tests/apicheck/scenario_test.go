@@ -118,6 +118,7 @@ func probeReads(p *probe) {
 	for _, page := range []string{
 		"cluster", "locks", "locks?prefix=he", "locks?limit=1&after=evicted", "lock?name=held", "sessions", "sessions?limit=1",
 		"session?id=$SESSION", "clients", "elections", "jobs", "busiest", "live",
+		"failing", "election?name=leader", "job?name=nightly",
 	} {
 		name, query, _ := strings.Cut(page, "?")
 		p.request(200, "GET /dashboard/"+page)
@@ -127,10 +128,14 @@ func probeReads(p *probe) {
 	p.request(200, "GET /dashboard/events")
 	p.request(400, "GET /dashboard/lock.json")
 	p.request(404, "GET /dashboard/no-such-page.json")
-	for _, command := range []string{"status", "members", "locks", "lock held", "sessions", "clients", "elections", "jobs", "busiest"} {
+	for _, command := range []string{
+		"status", "members", "locks", "lock held", "sessions", "clients", "elections", "jobs", "busiest",
+		"failing", "election leader", "job nightly",
+	} {
 		p.run(0, command)
 		p.run(0, command+" -json")
 	}
+	p.run(1, "job unknown")
 	p.run(1, "status -json -url $SERVER/nothing/")
 	p.run(3, "status -url $SERVER/dashboard/,$SERVER/nothing/")
 }
@@ -226,11 +231,14 @@ func probeChanges(p *probe) {
 	post(200, "transfer", `,"replica":"1","group":"0"`)
 	post(409, "force-close", `,"session":"9.9.9"`)
 	post(409, "forget-job", `,"name":"unknown"`)
+	post(409, "retry", `,"name":"leader"`)
+	post(409, "run-job", `,"name":"nightly","number":"1"`)
 	post(409, "replace-replica", `,"dead":"1","replica":"2","address":"$ADDRESS"`)
 	post(200, "add-replica", `,"replica":"2","address":"$ADDRESS"`)
 	post(200, "remove-replica", `,"replica":"2"`)
 
 	p.run(0, "yield -json held")
+	p.run(1, "retry -json leader") // it waits for no retry
 	p.run(0, "jobs -json forget nightly")
 	selectHolder(p, "revoked")
 	p.run(0, "force-release -json revoked $TOKEN")

@@ -105,16 +105,17 @@ func startBrowser(t *testing.T, path, url string) *browser {
 	}
 	allocator, cancel := chromedp.NewExecAllocator(context.Background(), options...)
 	t.Cleanup(cancel)
-	bounded, cancelBound := context.WithTimeout(allocator, 10*time.Minute)
-	t.Cleanup(cancelBound)
-	return openTab(t, bounded, url)
+	return openTab(t, allocator, url)
 }
 
 // openTab opens another tab if ctx is that of one, and starts a browser if not.
 func openTab(t *testing.T, ctx context.Context, url string) *browser {
 	ctx, cancelTab := chromedp.NewContext(ctx)
 	t.Cleanup(cancelTab)
-	b := &browser{t: t, ctx: ctx, url: url}
+	// Each tab has a limit of its own, since one browser may serve many tests.
+	bounded, cancelBound := context.WithTimeout(ctx, 10*time.Minute)
+	t.Cleanup(cancelBound)
+	b := &browser{t: t, ctx: bounded, url: url}
 	require.NoError(t, chromedp.Listen(ctx, func(event any) {
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -130,6 +131,11 @@ func openTab(t *testing.T, ctx context.Context, url string) *browser {
 	_, err := chromedp.Call(ctx, log.Enable, cdp.Empty{})
 	require.NoError(t, err)
 	return b
+}
+
+// newTab opens another tab of the same browser, which outlasts the limit of b.
+func (b *browser) newTab(t *testing.T) *browser {
+	return openTab(t, context.WithoutCancel(b.ctx), b.url)
 }
 
 func (b *browser) run(steps ...chromedp.Action[chromedp.Void]) {
@@ -225,7 +231,7 @@ func TestPages(t *testing.T) {
 		{"PagesRenewThemselves", testPagesRenewThemselves},
 		{"WithoutJavaScript", testWithoutJavaScript},
 	} {
-		t.Run(test.name, func(t *testing.T) { test.run(t, openTab(t, b.ctx, b.url)) })
+		t.Run(test.name, func(t *testing.T) { test.run(t, b.newTab(t)) })
 	}
 }
 

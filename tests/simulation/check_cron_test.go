@@ -28,8 +28,7 @@ func (k *checker) cronLimitsHold() {
 		for i, b := range j.Attempts {
 			earlier := 0
 			for _, a := range j.Attempts[:i] {
-				isSameCluster := !k.foundedBetween(a.From, b.From) && !k.maybeSplitAt(a.From) && !k.maybeSplitAt(b.From)
-				if a.Planned == b.Planned && isSameCluster {
+				if a.Planned == b.Planned && k.isOneCluster(a.From, b.From) {
 					earlier++
 				}
 			}

@@ -30,6 +30,7 @@ type verdict struct {
 
 // keysAreBalanced: once the members have stayed the same and locks have worked for a minute, exactly the listed keys
 // run, and the members' numbers of keys differ by at most one. A key with two deaths may wait, and may delay the balance.
+// A move on request delays the balance too.
 // If the keys have loads, their numbers need only stay within the ceiling.
 func (k *checker) keysAreBalanced() {
 	for _, v := range k.judgeTallies() {
@@ -48,6 +49,9 @@ func (k *checker) judgeTallies() (verdicts []verdict) {
 			calmSince = t.At
 		}
 		due := max(calmSince+k.Plan.atMost(balanceTime), t.ListedAt+k.Plan.atMost(newListTime))
+		if moved := k.lastMove(t.At); moved != 0 {
+			due = max(due, moved+k.Plan.atMost(placementTime+moveTime))
+		}
 		v := verdict{Tally: t, calmSince: calmSince, isCalm: isCalm, isDue: t.At >= due, problem: k.imbalance(t)}
 		if k.Plan.has(changingLoads) {
 			v.problem = problemUnderLoad(k.Tallies[:i+1])

@@ -77,6 +77,18 @@ func (s sketch) cronJob(runs ...float64) *CronJob {
 	return j
 }
 
+// requestRun adds a request with a number, and its successful run. That begins at from, after all other runs of the job.
+func (j *CronJob) requestRun(number int, from float64) (*RunRequest, *RequestedRun) {
+	order := len(j.Attempts) + len(j.RequestedRuns)
+	request := &RunRequest{At: at(from), Number: number}
+	run := &RequestedRun{
+		Life: string(kindClient), Planned: at(from), From: at(from), Until: at(from + 1), Token: fencing.Token(order), Succeeded: true, Order: order,
+		Request: len(j.Requests),
+	}
+	j.Requests, j.RequestedRuns = append(j.Requests, request), append(j.RequestedRuns, run)
+	return request, run
+}
+
 // trials adds a trial every two seconds, among three listed pods of which two are healthy.
 func (s sketch) trials(from, to float64, allRespond bool, err string) {
 	s.Plan.Features = []feature{discovery}
@@ -399,6 +411,44 @@ var badHistories = []struct {
 		a := s.cronJob(20, 40, 60).Attempts[0]
 		a.Until = at(45)
 		return func() { a.Until = at(40) }
+	}},
+	{"requests run once", "one number twice", func(s sketch) func() {
+		j := s.cronJob(20, 40, 60)
+		j.requestRun(1, 70)
+		second, _ := j.requestRun(1, 75)
+		return func() { second.Number = 2 }
+	}},
+	{"requested runs are exclusive", "overlap", func(s sketch) func() {
+		j := s.cronJob(20, 40, 60)
+		j.requestRun(1, 70)
+		_, second := j.requestRun(2, 70.5)
+		return func() { second.From = at(71) }
+	}},
+	{"requested runs are exclusive", "the token of the scheduled run", func(s sketch) func() {
+		_, run := s.cronJob(20, 40, 60).requestRun(1, 70)
+		run.Token--
+		return func() { run.Token++ }
+	}},
+	{"successes are not repeated", "a run that has succeeded is made up", func(s sketch) func() {
+		request, run := s.cronJob(20, 40, 60).requestRun(1, 70)
+		request.Planned, request.IsOffered, run.Planned = at(40), true, at(40)
+		return func() { request.MayHaveRun = true }
+	}},
+	{"requests displace no run", "a brief job skips a run", func(s sketch) func() {
+		j := s.cronJob(20, 60)
+		j.IsBrief, j.Reports = true, []CronReport{{At: at(60), First: at(40), Last: at(40), IsSkip: true}}
+		return func() { j.IsBrief = false }
+	}},
+	{"keys move on request", "the term goes on", func(s sketch) func() {
+		s.Plan.Features, s.Moves = []feature{discovery}, []*Move{{Name: spreadPrefix + "a", From: at(20), To: at(20), IsAccepted: true}}
+		term := s.term(kindClient, "a", 1, 30)
+		return func() { term.Until = at(21) }
+	}},
+	{"keys move on request", "the same process takes the key again", func(s sketch) func() {
+		s.Plan.Features, s.Moves = []feature{discovery}, []*Move{{Name: spreadPrefix + "a", From: at(20), To: at(20), IsAccepted: true}}
+		s.term(kindClient, "a", 1, 21)
+		next := s.term(kindClient, "a", 23, 30)
+		return func() { next.Life, next.Owner = string(kindReplica), string(kindReplica) }
 	}},
 	{"cron runs are made up", "skipped without a founding", func(s sketch) func() {
 		s.cronJob(20, 40).Reports = []CronReport{{At: at(70), First: at(60), Last: at(60), IsSkip: true}}

@@ -28,6 +28,16 @@ const (
 	loadsDueAfterChange = "spread: the balance of the loads is due after their change"
 )
 
+// The cases of an operator on call.
+const (
+	ranNow          = "request: a job runs now"
+	madeUpRun       = "request: a missed run is made up"
+	requestRepeated = "request: a run comes of a request with several copies"
+	requestRefused  = "request: a process refuses a run"
+	caughtUp        = "request: several planned times pass in a run"
+	movedOnRequest  = "request: a key moves"
+)
+
 func callCase(k kind, isFast bool, method string) string {
 	if isFast {
 		return fmt.Sprint(k, ": fast ", method)
@@ -74,6 +84,35 @@ func (n coverage) add(h *History) {
 	}
 	n.addTerms(k)
 	n.addBalances(k)
+	n.addRequests(k)
+}
+
+func (n coverage) addRequests(k *checker) {
+	count := func(name string, applies bool) {
+		if applies {
+			n[name]++
+		}
+	}
+	for _, j := range k.CronJobs {
+		for _, run := range j.RequestedRuns {
+			request := j.Requests[run.Request]
+			passed, _ := split(j.Planned, func(planned moment) bool { return run.From < planned && planned < run.Until })
+			count(ranNow, request.Planned == 0)
+			count(madeUpRun, request.Planned != 0 && run.Succeeded)
+			count(requestRepeated, request.Copies > 1)
+			count(caughtUp, len(passed) > 1 && j.IsBrief && len(k.Plan.Events) == 0)
+		}
+		for _, request := range j.Requests {
+			count(requestRefused, request.IsRefused)
+		}
+	}
+	for _, m := range k.Moves {
+		term, next := k.termsAround(m)
+		count(movedOnRequest, next != nil && next.Life != term.Life && len(k.Plan.Events) == 0)
+	}
+	for _, f := range k.Faults {
+		count(f.Note, slices.Contains(claimFaults, feature(f.Note)))
+	}
 }
 
 func (n coverage) addTerms(k *checker) {

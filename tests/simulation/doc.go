@@ -55,6 +55,16 @@
 // StartingDeadline. It must keep both limits, and may give up a run for them. Some jobs are still running when their
 // process calls Shutdown, which no other process may take for a death.
 //
+// In TestInstancesWithAnOperatorOnCall (instances_operator_test.go), and in half of the seeds of TestInstances whose events
+// overlap, an operator uses the dashboards of random pods. The operator moves keys, and requests runs for now, for missed
+// times and for times that were not missed. Copies of a request go to several pods, up to 30 s late. Two faults are aimed at
+// the claim of a request (instances_claim_faults_test.go). These checks (check_requests_test.go) apply:
+//
+//   - The number of a request starts at most one run in a cluster.
+//   - A requested run overlaps no other run, and the tokens grow.
+//   - Without AtLeastOnce, a planned time succeeds twice only if the job has shown it as MayHaveRun.
+//   - Without faults, a job with brief scheduled runs skips none, and a key moves to another pod on request.
+//
 // A founding must keep the Remaining, LockDelay and MinHold of survivors, and free what they release.
 //
 // Processes also restart on outdated directories: after a founding in the gap, after another process, from an older
@@ -99,9 +109,10 @@
 // and only a fault may cost it its lock.
 //
 // The balance is due (check_spread_test.go) once the members have stayed the same and locks have worked for a minute,
-// and the list is 35 s old. Exactly the listed keys must then run, and the members' numbers of keys may differ by at
-// most one. A pod that stays ill may have any number. A key that has died with two processes, each time in its first
-// minute, may be missing until its wait has ended. The numbers may be uneven until it has run for a minute.
+// the list is 35 s old, and no move was requested for 30 s. Exactly the listed keys must then run, and the members'
+// numbers of keys may differ by at most one. A pod that stays ill may have any number. A key that has died with two
+// processes, each time in its first minute, may be missing until its wait has ended. The numbers may be uneven until it
+// has run for a minute.
 //
 // A run waits for the balance after its last fault, and a Deployment after each event. TestInstances, TestSimulation and
 // TestRealReplicas wait for the whole minute. To save time, the other tests go on once the keys are balanced.

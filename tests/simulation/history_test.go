@@ -40,6 +40,7 @@ type History struct {
 	Goals      []*Goal    `json:",omitempty"`
 	RunCalls   []RunCall  `json:",omitempty"`
 	CronJobs   []*CronJob `json:",omitempty"`
+	Moves      []*Move    `json:",omitempty"`
 	Tallies    []Tally    `json:",omitempty"`
 	Log        []string   `json:",omitempty"` // of the real replicas, for whoever reads a saved history
 	Surprises  []string   // errors that no fault explains, and what the auditor of a log objects to

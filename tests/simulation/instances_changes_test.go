@@ -18,7 +18,7 @@ const (
 	faultAfterChange  feature = "fault after a change of members"
 )
 
-// A step is a part of an invitation that the platform can see.
+// A step is a part of an invitation or of a requested run that the platform can see.
 type step string
 
 const (
@@ -52,14 +52,16 @@ func (h watchedHost) AnnounceAddress(ctx context.Context, replica uint64, addres
 }
 
 // awaitStep waits until any pod has taken a step, or for limit.
-func (w *fleet) awaitStep(s step, limit time.Duration) {
+func (w *fleet) awaitStep(s step, limit time.Duration) (wasTaken bool) {
 	t := &trap{step: s, sprung: make(chan struct{})}
 	w.trap.Store(t)
 	defer w.trap.Store(nil)
 	select {
 	case <-t.sprung:
 		w.logf("%s", s)
+		return true
 	case <-time.After(limit):
+		return false
 	}
 }
 

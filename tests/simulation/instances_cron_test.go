@@ -27,6 +27,11 @@ type CronJob struct {
 	Reports      []CronReport
 	Stuck        []string // the lives whose call of election.Cron has neither planned nor returned after the events
 
+	IsBrief       bool // its scheduled runs end long before the next planned time
+	TakesRequests bool // from an operator on call
+	Requests      []*RunRequest
+	RequestedRuns []*RequestedRun // Attempts has only the scheduled ones
+
 	calls []*cronCaller // of election.Cron, until they return
 }
 
@@ -36,6 +41,7 @@ type CronAttempt struct {
 	Planned, From, Until moment
 	Token                fencing.Token
 	Succeeded            bool
+	Order                int           // among the scheduled and the requested runs of its job
 	Late                 time.Duration // at From, by the true time or the process's clock, whichever is earlier
 }
 
@@ -83,7 +89,7 @@ func (w *fleet) planCronJobs() {
 	d := newDice(w.Seed, "cron")
 	whole := func(m moment) moment { return w.start.Add(m).Truncate(time.Millisecond).Sub(w.start) }
 	for _, atLeastOnce := range []bool{false, true} {
-		periodic := &CronJob{Name: fmt.Sprint("periodic/", atLeastOnce), AtLeastOnce: atLeastOnce}
+		periodic := &CronJob{Name: fmt.Sprint("periodic/", atLeastOnce), AtLeastOnce: atLeastOnce, TakesRequests: true}
 		for at := w.TTL/2 + d.upTo(w.TTL); at < min(w.Span, time.Hour); at += w.TTL/2 + d.upTo(2*w.TTL) {
 			periodic.Planned = append(periodic.Planned, whole(at))
 		}
@@ -95,6 +101,9 @@ func (w *fleet) planCronJobs() {
 	}
 	limited := &CronJob{Name: "limited", AtLeastOnce: true, MaxAttempts: 2, Deadline: max(w.TTL, time.Second), Planned: w.history.CronJobs[0].Planned}
 	w.history.CronJobs = append(w.history.CronJobs, limited)
+	if w.has(onCall) {
+		w.planBriefJobs(whole)
+	}
 	for _, j := range w.history.CronJobs {
 		j.IsNotAwaited = j.AtLeastOnce && d.chance(.5)
 	}
@@ -127,7 +136,7 @@ func (w *fleet) awaitCronJobs() {
 
 func (w *fleet) startCronJobs(l *life) {
 	for _, j := range w.history.CronJobs {
-		c := &cronCaller{worker: w.newWorker(l, newDice(w.Seed, l.Name+j.Name)), job: j, began: w.now()}
+		c := &cronCaller{worker: w.newWorker(l, newDice(w.Seed, l.Name+j.Name)), onNext: func() { w.watchForClaim(l, j) }, job: j, began: w.now()}
 		if j.IsNotAwaited {
 			w.background.Go(func() { c.call(w.ctx) })
 		} else {
@@ -139,9 +148,11 @@ func (w *fleet) startCronJobs(l *life) {
 // A cronCaller is the schedule, the function and the log handler of one call of election.Cron.
 type cronCaller struct {
 	*worker
+	onNext  func()
 	job     *CronJob
 	began   moment
 	askedAt moment // of the latest call of Next
+	serving *int   // the request for which the job is called, or nil
 }
 
 func (c *cronCaller) call(ctx context.Context) {
@@ -164,6 +175,7 @@ func (c *cronCaller) call(ctx context.Context) {
 
 func (c *cronCaller) Next(t time.Time) time.Time {
 	c.note(func() { c.askedAt = c.now() })
+	c.onNext()
 	if i, _ := slices.BinarySearch(c.job.Planned, t.Sub(c.start)+1); i < len(c.job.Planned) {
 		return c.start.Add(c.job.Planned[i])
 	}
@@ -174,17 +186,20 @@ func (c *cronCaller) Next(t time.Time) time.Time {
 func (c *cronCaller) attempt(ctx context.Context, planned time.Time, token fencing.Token) error {
 	a := &CronAttempt{Life: c.life.Name, Planned: planned.Sub(c.start), From: c.now(), Until: c.now(), Token: token}
 	a.Late = min(a.From-a.Planned, c.life.process.clock.Now().Sub(planned))
+	request := c.servedRequest()
+	c.note(func() { a.Order = len(c.job.Attempts) + len(c.job.RequestedRuns) })
+	if request != nil {
+		return c.runOnRequest(ctx, &RequestedRun{*a, *request})
+	}
 	var isRetry bool
 	c.note(func() {
 		isRetry = slices.ContainsFunc(c.job.Attempts, func(b *CronAttempt) bool { return b.Planned == a.Planned })
 		c.job.Attempts = append(c.job.Attempts, a)
 	})
-	for end := min(c.now()+c.dice.upTo(pick(c.dice, time.Second, 5*time.Second, 2*c.TTL)), c.Span); ctx.Err() == nil && c.now() < end; pause(ctx, c.Election/2) {
-		c.note(func() { a.Until = c.now() })
-	}
-	c.life.process.clock.Awake()
-	if c.hasCrashed() {
-		pause(c.ctx, c.Election) // until its node is closed, so that no outcome is recorded
+	if c.job.IsBrief {
+		c.work(ctx, a, c.Election/2)
+	} else {
+		c.work(ctx, a, c.dice.upTo(pick(c.dice, time.Second, 5*time.Second, 2*c.TTL)))
 	}
 	fails := !isRetry && c.dice.chance(.25) || c.job.MaxAttempts > 0 && c.dice.chance(.6)
 	if ctx.Err() != nil || fails {
@@ -194,13 +209,23 @@ func (c *cronCaller) attempt(ctx context.Context, planned time.Time, token fenci
 	return nil
 }
 
+// work relies on the job's lock for about span.
+func (c *cronCaller) work(ctx context.Context, a *CronAttempt, span time.Duration) {
+	for end := min(c.now()+span, c.Span); ctx.Err() == nil && c.now() < end; pause(ctx, c.Election/2) {
+		c.note(func() { a.Until = c.now() })
+	}
+	c.life.process.clock.Awake()
+	if c.hasCrashed() {
+		pause(c.ctx, c.Election) // until its node is closed, so that no outcome is recorded
+	}
+}
+
 func (c *cronCaller) hasCrashed() (crashed bool) {
 	c.note(func() { crashed = c.life.Ended != 0 && c.life.Exit != byShutdown })
 	return crashed
 }
 
 func (c *cronCaller) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelInfo }
-func (c *cronCaller) WithAttrs([]slog.Attr) slog.Handler           { return c }
 func (c *cronCaller) WithGroup(string) slog.Handler                { return c }
 
 func (c *cronCaller) Handle(_ context.Context, record slog.Record) error {

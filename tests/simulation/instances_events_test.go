@@ -61,6 +61,8 @@ func (w *fleet) happen(e Event) {
 		w.joinBesideSlowDisks(e, d, pods)
 	case faultInInvitation:
 		w.interruptInvitation(e, d, pods)
+	case cutInClaim, shutdownInClaim:
+		w.interruptClaim(e, d)
 	case faultAfterChange:
 		w.killAfterChange(d, pods)
 	case lateRecord:

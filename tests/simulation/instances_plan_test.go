@@ -62,7 +62,7 @@ const lastShutdown feature = "last shutdown"
 const misledFounding feature = "misled founding"
 
 var instanceFaults = slices.Concat([]feature{crashSome, crashVoters, crashAll, strandHolder, growThenCut, cut, freeze, wrongList, forcedDelete, secondDeployment, skewedClock, failingDisk}, restartFaults, networkFaults,
-	illnesses, []feature{composeRestart, deletedNode, slowDisks, faultInInvitation, faultAfterChange})
+	illnesses, []feature{composeRestart, deletedNode, slowDisks, faultInInvitation, faultAfterChange}, claimFaults)
 
 var instanceOdds = []featureOdds{
 	{discovery, 1, 0}, {strictTier, .9, 0}, {fastTier, .7, 0}, {longHolds, .8, 0}, {ownSessions, .7, 0}, {groups, .15, 0}, {clockRates, .3, 0},

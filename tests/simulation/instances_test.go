@@ -43,6 +43,8 @@ type fleet struct {
 	trap         atomic.Pointer[trap]
 	refusedDials atomic.Pointer[map[dialPath]bool]
 
+	claimant *process // the last one that has sprung a trap for claimOfRequest
+
 	firstServed map[string]moment // by cluster ID; only pollHealth uses it
 }
 
@@ -96,6 +98,9 @@ func playInstances(t *testing.T, p *Plan) *History {
 		operating, dismiss := context.WithCancel(ctx)
 		if p.has(join) {
 			operator.Go(func() { w.operate(operating) })
+		}
+		if p.has(onCall) {
+			w.startRequests()
 		}
 		w.background.Go(w.pollHealth)
 		operator.Go(func() { w.runBursts(operating) })

@@ -64,7 +64,7 @@ func TestInstances(t *testing.T) {
 		case 1:
 			draw = newSingleEventPlan
 		case 3:
-			draw = newInstancesPlan
+			draw = func(seed uint64) *Plan { return newInstancesPlan(seed).addOperator() }
 		}
 		p := draw(seed)
 		p.Features = append(p.Features, fullMinute)
@@ -145,8 +145,8 @@ func simulate(t *testing.T, seeds int, play func(*testing.T, *Plan) *History, ne
 	var off []feature
 	for name := range strings.FieldsFuncSeq(os.Getenv(withoutVar), func(r rune) bool { return r == ',' }) {
 		hasOdds := slices.ContainsFunc(slices.Concat(odds, realOdds, instanceOdds, deploymentOdds, singleEventOdds), func(o featureOdds) bool { return o.feature == feature(name) })
-		if !hasOdds && !slices.Contains(slices.Concat(slices.Concat(keyTroubles...), loadChanges), feature(name)) {
-			t.Fatalf("%s has %q: must be a feature of a file *plan_test.go, of keyTroubles or of loadChanges", withoutVar, name)
+		if !hasOdds && !slices.Contains(slices.Concat(slices.Concat(keyTroubles...), loadChanges, claimFaults, []feature{onCall}), feature(name)) {
+			t.Fatalf("%s has %q: must be a feature of a file *plan_test.go, of keyTroubles, of loadChanges or of the operator on call", withoutVar, name)
 		}
 		off = append(off, feature(name))
 	}

@@ -3,6 +3,7 @@ package simulation
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -97,6 +98,9 @@ type life struct {
 	replica *replica
 	client  *client
 	hosted  *hosted
+
+	dashboard     http.Handler // of an instance, once the operator has used it
+	dashboardOnce sync.Once
 }
 
 // play plays a plan on the simulated log.

@@ -65,13 +65,15 @@ var (
 		packageDir + "testdata/driver/tuning.go":   "testdata/driver/tuning.go",
 	}}
 	d59d7776 = &release{name: "d59d7776", env: []string{"GOWORK=auto"}, overlay: map[string]string{
-		packageDir + "testdata/driver/attempts.go": "testdata/driver/attempts.go",
-		packageDir + "testdata/driver/cron.go":     "testdata/driver/cron.go",
-		packageDir + "testdata/driver/discover.go": "testdata/driver/discover.go",
-		packageDir + "testdata/driver/peers.go":    "testdata/driver/peers.go",
-		packageDir + "testdata/driver/secrets.go":  "testdata/driver/secrets.go",
-		packageDir + "testdata/driver/spread.go":   "testdata/driver/spread.go",
-		packageDir + "testdata/driver/tuning.go":   "testdata/driver/tuning.go",
+		packageDir + "testdata/driver/attempts.go":  "testdata/driver/attempts.go",
+		packageDir + "testdata/driver/cron.go":      "testdata/driver/cron.go",
+		packageDir + "testdata/driver/discover.go":  "testdata/driver/discover.go",
+		packageDir + "testdata/driver/peers.go":     "testdata/driver/peers.go",
+		packageDir + "testdata/driver/secrets.go":   "testdata/driver/secrets.go",
+		packageDir + "testdata/driver/dashboard.go": "testdata/driver/dashboard.go",
+		packageDir + "testdata/driver/periodic.go":  "testdata/driver/periodic.go",
+		packageDir + "testdata/driver/spread.go":    "testdata/driver/spread.go",
+		packageDir + "testdata/driver/tuning.go":    "testdata/driver/tuning.go",
 	}}
 	current = &release{name: "current"}
 

@@ -16,15 +16,19 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/spread"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
+	"github.com/quorumlock/quorumlock/internal/work"
 	"github.com/quorumlock/quorumlock/tests/upgradetest/protocol"
 )
 
 // Three instances share a spread through an update and its rollback. In each direction, the last instance of the former
 // version crashes before it is replaced. In the update, the new members then hold records of that death, which d59d7776 does
 // not know. The rollback hands those keys to old members.
+//
+// Two keys fail until the end. The new members publish that in further locks, which must not disturb the old ones.
 func TestSpreadThroughAnUpdateAndItsRollback(t *testing.T) {
 	t.Parallel()
 	s := newSharedSpread(t)
+	s.call.Failing, s.call.Repaired = []string{"failing0", "failing1"}, filepath.Join(t.TempDir(), "repaired")
 	s.cluster.start(t, d59d7776)
 	id := s.cluster.awaitVoters(t)
 	for _, r := range s.cluster {
@@ -39,11 +43,19 @@ func TestSpreadThroughAnUpdateAndItsRollback(t *testing.T) {
 	s.crashLast(d59d7776)
 	testenv.Eventually(t, "the old member sees a record", func() bool { return s.hasRecord(s.cluster[2]) })
 	s.replace(2, current)
+	s.awaitFailures()
+	testenv.Eventually(t, "the failing keys are published", func() bool { return s.published() == len(s.call.Failing) })
 
 	s.replaceAllButLast(d59d7776)
+	s.awaitFailures()
 	s.crashLast(current)
 	s.replace(2, d59d7776)
 	require.False(t, s.hasRecord(s.cluster[0]), "a record has outlasted the rollback")
+	s.awaitFailures()
+	testenv.Eventually(t, "no published failure outlasts the rollback", func() bool { return s.published() == 0 })
+	require.NoError(t, os.WriteFile(s.call.Repaired, nil, 0o600))
+	s.call.Keys = append(s.call.Keys, s.call.Failing...)
+	s.awaitAllKeys()
 	require.Equal(t, id, s.cluster.awaitVoters(t), "a new cluster was founded")
 }
 
@@ -125,6 +137,28 @@ func (s *sharedSpread) hasRecord(r *replica) bool {
 	return slices.ContainsFunc(s.call.Keys, func(key string) bool {
 		return len(ask[[]protocol.Hold](r.process, "Holders", s.call.Prefix+key+spread.LockSuffix)) > 0
 	})
+}
+
+// published counts the failing keys whose state a member publishes.
+func (s *sharedSpread) published() (keys int) {
+	for _, key := range s.call.Failing {
+		if len(ask[[]string](s.cluster[0].process, "Values", work.OfElection.Lock(s.call.Prefix+key))) > 0 {
+			keys++
+		}
+	}
+	return keys
+}
+
+// awaitFailures waits until the present members have tried each failing key.
+func (s *sharedSpread) awaitFailures() {
+	for _, key := range s.call.Failing {
+		testenv.Eventually(s.t, "a member tries "+key, func() bool {
+			return slices.ContainsFunc(s.events(), func(e protocol.Event) bool {
+				isPresent := slices.ContainsFunc(s.cluster, func(r *replica) bool { return r.process == s.members[e.Process] })
+				return e.Kind == protocol.Failed && e.Key == key && isPresent
+			})
+		})
+	}
 }
 
 // replaceAllButLast leaves the instance with the most keys, so that its crash matters.

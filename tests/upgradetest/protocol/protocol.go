@@ -69,6 +69,9 @@ type Spread struct {
 	Process int    // names this process there
 	// Loads has the units that each key reports in a millisecond. d59d7776 cannot report any.
 	Loads map[string]int
+	// Failing has further keys. Their function fails until the file Repaired exists.
+	Failing  []string
+	Repaired string
 }
 
 // An Event is a line of a spread's journal, in JSON. The order of the lines is that of the events.
@@ -86,8 +89,15 @@ type EventKind string
 const (
 	Started EventKind = "started" // the function of a key
 	Ended   EventKind = "ended"
+	Failed  EventKind = "failed" // at once, in place of Started and Ended
 	Killed  EventKind = "killed" // the process, by the test
 )
+
+// A DashboardRequest is a request to the dashboard of a process, since d59d7776.
+type DashboardRequest struct {
+	Route string
+	JSON  string // the body of a POST, or empty for a GET
+}
 
 // A Member is a replica as the cluster knows it.
 type Member struct {

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/election"
@@ -22,19 +23,23 @@ var leaveSpread func() error
 // reportLoad reports so many units in each millisecond, until ctx ends. progress.go sets it.
 var reportLoad = func(context.Context, *election.Term, int) {}
 
-// JoinSpread calls election.Spread in the background. Each key runs until its term ends.
+// JoinSpread calls election.Spread in the background. Each key that works runs until its term ends.
 func (d *Driver) JoinSpread(s protocol.Spread, _ *protocol.None) error {
 	journal, err := os.OpenFile(s.Journal, os.O_WRONLY|os.O_APPEND, 0)
 	if err != nil {
 		return err
 	}
-	list := func(context.Context) ([]string, error) { return s.Keys, nil }
+	list := func(context.Context) ([]string, error) { return slices.Concat(s.Keys, s.Failing), nil }
 	lead := func(ctx context.Context, key string, term *election.Term) error {
 		record := func(kind protocol.EventKind) {
 			event := protocol.Event{Kind: kind, Process: s.Process, Key: key, Token: uint64(term.Token())}
 			if err := json.NewEncoder(journal).Encode(event); err != nil {
 				panic(err)
 			}
+		}
+		if _, err := os.Stat(s.Repaired); err != nil && slices.Contains(s.Failing, key) {
+			record(protocol.Failed)
+			return errors.New("the test wants this key to fail")
 		}
 		record(protocol.Started)
 		defer record(protocol.Ended)
