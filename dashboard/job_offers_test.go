@@ -122,13 +122,18 @@ func TestOlderPodDoesNotOfferARunThatWasMadeUp(t *testing.T) {
 	t.Run("at least once", func(t *testing.T) { testOlderPodAfterAChange(t, election.AtLeastOnce()) })
 }
 
+// runHourlyUntilSecond50 registers the job with another schedule than the tests use afterwards, and stops all pods.
+func runHourlyUntilSecond50(t *testing.T, p *pods, opts ...election.Option) {
+	advanceTo(1)
+	p.start((&runs{t: t}).every(time.Hour, opts...))
+	advanceTo(50)
+	p.stop(1, 2, 3)
+}
+
 func testOlderPodAfterAChange(t *testing.T, opts ...election.Option) {
 	withPods(t, func(t *testing.T, p *pods) {
 		r := &runs{t: t}
-		advanceTo(1)
-		p.start((&runs{t: t}).every(time.Hour, opts...))
-		advanceTo(50)
-		p.stop(1, 2, 3)
+		runHourlyUntilSecond50(t, p, opts...)
 		startBesideCutOffPod(p, r, time.Minute, opts...)
 		require.Equal(t, api.RunSucceeded, p.mustRun(at(60)).Outcome)
 		p.Heal()
@@ -249,10 +254,7 @@ func TestDeathInALaterRunKeepsAnOfferCertain(t *testing.T) {
 // changeScheduleInAnOutage leaves an at-least-once job with the runs of seconds 60 to 180 on offer, and unclaimed. It starts
 // the new schedule in pod 3, and returns its program at second 195.
 func changeScheduleInAnOutage(p *pods, r *runs) program {
-	advanceTo(1)
-	p.start((&runs{t: r.t}).every(time.Hour, election.AtLeastOnce()))
-	advanceTo(50)
-	p.stop(1, 2, 3)
+	runHourlyUntilSecond50(r.t, p, election.AtLeastOnce())
 	advanceTo(190)
 	main := r.every(time.Minute, election.AtLeastOnce())
 	p.start(main, 3)

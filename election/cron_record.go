@@ -115,19 +115,19 @@ func (r *jobRunner) recordSuccess(ctx context.Context, a cron.Attempt) error {
 	r.keepInMemory(cronmark.Succeeded, a.Run, err)
 	a.Deaths = 0 // a stored success would reset the count too
 	// The other processes would take an attempt without any outcome for a death, and pause a healthy job.
-	return r.endAttempt(ctx, a, cron.Failed)
+	return r.recordAttemptState(ctx, a, cron.Failed)
 }
 
 // recordFailure raises FailedMark last, since that mark alone would hide a death in a first attempt.
 func (r *jobRunner) recordFailure(ctx context.Context, a cron.Attempt, state cron.AttemptState) error {
-	if err := r.endAttempt(ctx, a, state); err != nil {
+	if err := r.recordAttemptState(ctx, a, state); err != nil {
 		return err
 	}
 	return r.record(ctx, cronmark.Failed, a.Run)
 }
 
-// endAttempt records in AttemptMark how an attempt has ended. Only AtLeastOnce uses that mark.
-func (r *jobRunner) endAttempt(ctx context.Context, a cron.Attempt, state cron.AttemptState) error {
+// recordAttemptState stores the state that an attempt leaves Begun for. Only AtLeastOnce uses that register.
+func (r *jobRunner) recordAttemptState(ctx context.Context, a cron.Attempt, state cron.AttemptState) error {
 	if !r.planner.AtLeastOnce {
 		return nil
 	}

@@ -176,7 +176,7 @@ func (q *requestedRun) claimPlannedTime(ctx context.Context) error {
 	q.attempt = attempt
 	detached, stop := r.detachUnder(ctx, q.turn.hold)
 	defer stop()
-	return r.endAttempt(detached, attempt, cron.Requested)
+	return r.recordAttemptState(detached, attempt, cron.Requested)
 }
 
 func (q *requestedRun) claimTick(ctx context.Context, register string, tick int64) (won bool, err error) {
