@@ -14,11 +14,12 @@ func TestPodElections(t *testing.T) {
 		// These come first, so that the backoffs have grown by the time of the retries.
 		{"FailingKey", testFailingKey},
 		{"FailingSingleton", testFailingSingleton},
-		{"ManyFailingKeys", testManyFailingKeys},
 		{"FirstPage", testFirstPage},
 		{"RunningKey", testRunningKey},
 		{"Refusal", testRefusal},
 		{"Move", testMove},
+		// Many failing keys make the loads uneven, and the spread may then move any key. The tests above need theirs to stay.
+		{"ManyFailingKeys", testManyFailingKeys},
 		{"RetryKey", testRetryKey},
 		{"RetrySingleton", testRetrySingleton},
 		// These come last, since they harm a pod.

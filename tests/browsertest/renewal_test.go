@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
@@ -20,8 +19,8 @@ import (
 	"github.com/quorumlock/quorumlock/locktest"
 )
 
-// promised is the time within which a page shows the present state or calls itself stale, with some slack for a busy machine.
-const promised = 14 * time.Second
+// promisedTicks is the number of seconds within which a page shows the present state or calls itself stale, with some slack.
+const promisedTicks = 14
 
 // An interception handles a request in place of the dashboard, which is next.
 type interception func(w http.ResponseWriter, r *http.Request, next http.Handler)
@@ -57,9 +56,17 @@ func openFaultyFront(t *testing.T) *faultyFront {
 
 func (f *faultyFront) intercept(fault interception) { f.fault.Store(&fault) }
 
-func (f *faultyFront) within(limit time.Duration, condition string) {
+// soon waits for a condition that must hold within promisedTicks. As in watchAge, a timer in the page counts the seconds.
+func (f *faultyFront) soon(condition string) {
 	f.t.Helper()
-	require.NoError(f.t, chromedp.Do(f.ctx, chromedp.Poll[chromedp.Void](condition, chromedp.WithPollingTimeout(limit))), condition)
+	eval[bool](f.browser, `(() => {
+		window.unmetTicks = 0;
+		clearInterval(window.counting);
+		window.counting = setInterval(() => (`+condition+`) ? clearInterval(counting) : unmetTicks++, 1000);
+		return true;
+	})()`)
+	f.until(condition)
+	require.Less(f.t, eval[int](f.browser, `unmetTicks`), promisedTicks, "seconds until %s", condition)
 }
 
 func (f *faultyFront) acquire(name string) *quorumlock.Hold {
@@ -79,12 +86,12 @@ func TestStalledServerMakesAPageStaleOnlyWhileItLasts(t *testing.T) {
 	f := openFaultyFront(t)
 	f.look("cluster", "light", 390, 800)
 	f.intercept(func(_ http.ResponseWriter, r *http.Request, _ http.Handler) { <-r.Context().Done() })
-	f.within(promised, callsItselfStale)
+	f.soon(callsItselfStale)
 	require.Regexp(t, `by replica 1\..*Next step: check that replica 1 is running`, eval[string](f.browser, `document.getElementById("late").innerText`))
 	require.NotContains(t, eval[string](f.browser, `document.body.innerText`), "Healthy")
 	f.fits("cluster")
 	f.fault.Store(nil)
-	f.within(promised, "!"+callsItselfStale)
+	f.soon("!"+callsItselfStale)
 }
 
 // Behind a proxy, one look may reach a stalled process. Its late answer must neither delay nor replace those of the others.
@@ -93,7 +100,7 @@ func TestLateAnswerHoldsNothingUp(t *testing.T) {
 	f.look("locks", "light", 1200, 800)
 	eval[bool](f.browser, `window.answers = 0, window.plain = fetch, window.fetch = (...a) => plain(...a).finally(() => answers++), true`)
 	var looks atomic.Int32
-	loaded, resume := make(chan struct{}), make(chan struct{})
+	loaded, acquired, resume := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	f.intercept(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
 		if r.URL.Path != "/locks" {
 			next.ServeHTTP(w, r)
@@ -110,16 +117,21 @@ func TestLateAnswerHoldsNothingUp(t *testing.T) {
 			case <-r.Context().Done():
 			}
 		case 2:
-			next.ServeHTTP(w, r)
+			select {
+			case <-acquired:
+				next.ServeHTTP(w, r)
+			case <-r.Context().Done():
+			}
 		default: // nothing may repair the page
 			<-r.Context().Done()
 		}
 	})
 	testenv.Eventually(t, "a look stalls", func() bool { return testenv.IsClosed(loaded) })
 	f.acquire("invoice")
-	f.within(promised, mainSays("invoice"))
+	close(acquired)
+	f.soon(mainSays("invoice"))
 	close(resume)
-	f.within(patience, `answers >= 3`) // the third gives up long after the first has come
+	f.until(`answers >= 3`) // the third gives up long after the first has come
 	require.True(t, eval[bool](f.browser, mainSays("invoice")))
 }
 
@@ -134,7 +146,7 @@ func TestRefusalStays(t *testing.T) {
 	f.look("lock?name=invoice", "light", 1200, 800)
 	f.fillIn("details.danger", "guest")
 	f.run(chromedp.Click("details.danger button"), chromedp.WaitVisible("main [role=alert]"))
-	f.within(patience, `performance.now() > 11000`) // two looks would have passed, and the page would be stale
+	f.until(`performance.now() > 11000`) // two looks would have passed, and the page would be stale
 	require.True(t, eval[bool](f.browser, mainSays("guests may only look")))
 	require.False(t, eval[bool](f.browser, callsItselfStale))
 }
@@ -161,8 +173,8 @@ func TestLivePageMarksAGapAndReconnects(t *testing.T) {
 	const isLive = `document.getElementById("status").textContent === "live"`
 	gaps := func(n int) string { return fmt.Sprintf(`document.querySelectorAll("#feed .k-gap").length === %d`, n) }
 	f.look("live", "light", 1200, 800)
-	f.within(patience, isLive)
-	f.within(patience, `performance.now() > 12000`)
+	f.until(isLive)
+	f.until(`performance.now() > 12000`)
 	require.True(t, eval[bool](f.browser, gaps(0)), "a quiet stream is no gap")
 
 	// The first new stream is refused, and the second stalls once it is live.
@@ -185,9 +197,9 @@ func TestLivePageMarksAGapAndReconnects(t *testing.T) {
 		}
 	})
 	f.server.CloseClientConnections()
-	f.within(patience, gaps(1)+" && "+isLive)
-	f.within(promised, gaps(2))
-	f.within(patience, isLive)
+	f.until(gaps(1)+" && "+isLive)
+	f.soon(gaps(2))
+	f.until(isLive)
 
 	const ordinary = "می\u200cخواهم/👩\u200d💻/山田\u3000太郎"
 	f.acquire(ordinary + "/ad\u200dmin")
