@@ -126,7 +126,7 @@ func (r *jobRunner) recordFailure(ctx context.Context, a cron.Attempt, state cro
 	return r.record(ctx, cronmark.Failed, a.Run)
 }
 
-// recordAttemptState stores the state that an attempt leaves Begun for. Only AtLeastOnce uses that register.
+// recordAttemptState stores how an attempt has ended, or that an operator has requested it. Only AtLeastOnce stores that.
 func (r *jobRunner) recordAttemptState(ctx context.Context, a cron.Attempt, state cron.AttemptState) error {
 	if !r.planner.AtLeastOnce {
 		return nil

@@ -91,7 +91,7 @@ func TestStalledServerMakesAPageStaleOnlyWhileItLasts(t *testing.T) {
 	require.NotContains(t, eval[string](f.browser, `document.body.innerText`), "Healthy")
 	f.fits("cluster")
 	f.fault.Store(nil)
-	f.soon("!"+callsItselfStale)
+	f.soon("!" + callsItselfStale)
 }
 
 // Behind a proxy, one look may reach a stalled process. Its late answer must neither delay nor replace those of the others.
@@ -197,7 +197,7 @@ func TestLivePageMarksAGapAndReconnects(t *testing.T) {
 		}
 	})
 	f.server.CloseClientConnections()
-	f.until(gaps(1)+" && "+isLive)
+	f.until(gaps(1) + " && " + isLive)
 	f.soon(gaps(2))
 	f.until(isLive)
 
