@@ -33,11 +33,12 @@ func TestOnlyASilentClusterIsBlamed(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 				n := nodes[1]
-				own, err := n.OpenSession(simtest.Soon(t), quorumlock.TTL(time.Minute))
+				// The sessions must outlast the slow case, in which each entry of the log can take a minute.
+				own, err := n.OpenSession(simtest.Soon(t), quorumlock.TTL(time.Hour))
 				require.NoError(t, err)
 				held, err := own.Acquire(simtest.Soon(t), "held")
 				require.NoError(t, err)
-				ending, err := n.OpenSession(simtest.Soon(t), quorumlock.TTL(time.Minute))
+				ending, err := n.OpenSession(simtest.Soon(t), quorumlock.TTL(time.Hour))
 				require.NoError(t, err)
 				released, err := own.Acquire(simtest.Soon(t), "released")
 				require.NoError(t, err)
