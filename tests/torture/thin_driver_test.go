@@ -181,11 +181,6 @@ func (r *rig) startDriver(language string, cfg driverConfig) *driver {
 		if said := d.process.ReadLog(); len(said) > 0 && (t.Failed() || tracebacks.Match(said)) {
 			t.Errorf("%s said:\n%s", d.name, said)
 		}
-		if all := r.proxy.seen(d.name, "", ""); t.Failed() {
-			for _, x := range all[max(0, len(all)-20):] {
-				t.Logf("%s: %v", d.name, x)
-			}
-		}
 	})
 	d.send(cfg)
 	return d

@@ -161,6 +161,25 @@ func (p *proxy) seen(client, method, name string) (found []exchange) {
 	return found
 }
 
+// logLastExchanges shows what each client did before a test failed.
+func (r *rig) logLastExchanges() {
+	if !r.t.Failed() {
+		return
+	}
+	const shown = 60 // several TTLs of a client that only waits
+	r.proxy.mu.Lock()
+	defer r.proxy.mu.Unlock()
+	byClient := make(map[string][]*exchange)
+	for _, x := range r.proxy.log {
+		byClient[x.client] = append(byClient[x.client], x)
+	}
+	for client, all := range byClient {
+		for _, x := range all[max(0, len(all)-shown):] {
+			r.t.Logf("%s: %v", client, x)
+		}
+	}
+}
+
 // served counts the exchanges that arrived after then, and whose success the client was told of.
 func served(all []exchange, then int64) (n int) {
 	for _, x := range all {

@@ -93,6 +93,7 @@ func runScenario(t *testing.T, s setting, scenario func(*rig)) {
 	r.must(err)
 	r.members, r.web, r.secureWeb = r.addresses(), r.addresses(), r.addresses()
 	r.startProxy()
+	defer r.logLastExchanges() // before the cleanup kills the cluster, after which every request fails
 	for _, language := range languages {
 		r.subjects = append(r.subjects, r.startDriver(language, driverConfig{}))
 		r.loaders = append(r.loaders, r.startDriver(language, driverConfig{Name: loadSuffix}))
