@@ -61,10 +61,10 @@
 //
 // # Cost
 //
-// Every replica can serve the dashboard. The page of one lock costs one linearizable read. The pages of locks,
-// elections and a session scan all locks. At most two such scans run at once, and none delays the application of Raft
-// entries. Each open Live page is one reader of Node.Watch. The page of a key asks its process for the load, which takes two or
-// three Raft entries.
+// Every replica can serve the dashboard. The page of one lock costs a few linearizable reads: the lock, its state as a key or
+// a singleton, and the sessions. The pages of locks, elections and a session scan all locks. At most two such scans run at once, and
+// none delays the application of Raft entries. Each open Live page is one reader of Node.Watch. The page of a key asks its process
+// for the load, which takes two or three Raft entries.
 //
 // The first page reads only the strict locks that have waiters or a value. It reads the whole fast tier if that has
 // waiters or at most 10,000 locks. The page waits two seconds for this scan, which then continues in the background.
