@@ -48,7 +48,7 @@ func TestDashboardOfAnEarlierRelease(t *testing.T) {
 			require.Empty(t, errs, command)
 		}
 		_, out, _ := tried(t, "yield", "-url", url, "tenant/acme")
-		require.Contains(t, out, "earlier release, in which a key of a spread ignores all requests")
+		require.Contains(t, out, "may ignore requests")
 	})
 }
 

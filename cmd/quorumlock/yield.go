@@ -74,7 +74,7 @@ func (t *tool) awaitYield(ctx context.Context, name string, before api.Lock, wai
 		case len(remaining) == 0 && (isLate || !isMoving):
 			return endedYield(name, before, l, wait)
 		case isLate:
-			return ignoredYield(name, remaining, wait, t.ignoredYieldAdvice(ctx, name, before))
+			return ignoredYield(name, remaining, wait, ignoredYieldAdvice(name, before))
 		}
 		if err := pause(ctx, min(yieldPollInterval, time.Until(deadline))); err != nil {
 			return unknownYield(name, err)
@@ -112,16 +112,11 @@ As a last resort, end the hold, although the holder may keep working:
 }
 
 // ignoredYieldAdvice says why the holders of l may have kept it, and what to check.
-func (t *tool) ignoredYieldAdvice(ctx context.Context, name string, l api.Lock) string {
+func ignoredYieldAdvice(name string, l api.Lock) string {
 	if isKey(l) {
 		return ignoredKeyAdvice(l)
 	}
-	cause := "The holder may still be finishing, or may ignore requests, as election.Run does without the option election.Yield."
-	if l.Election == nil { // an earlier release does not say whether a lock is a key
-		if _, err := readCurrent[api.Election](ctx, t, "election.json", name); errors.Is(err, errEarlierRelease) {
-			cause += "\nThe dashboard runs an earlier release, in which a key of a spread ignores all requests."
-		}
-	}
+	const cause = "The holder may still be finishing, or may ignore requests, as election.Run does without the option election.Yield."
 	return cause + stepAfterLine("check again with", "lock "+asArgument(name)) +
 		"\nIf it is still held and quorumlock status says ok, shut down the holder's process."
 }
