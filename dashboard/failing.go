@@ -27,32 +27,32 @@ func (h *handler) loadFailing(ctx context.Context, r *http.Request) (any, error)
 	if err != nil {
 		return nil, err
 	}
-	all, unlisted, err := h.listFailing(ctx, states, prefix)
+	singletons, keys, unlisted, err := h.listFailing(ctx, states, prefix)
 	if err != nil {
 		return nil, err
 	}
-	all = slices.DeleteFunc(all, func(e api.Election) bool {
+	all := slices.DeleteFunc(slices.Concat(singletons, keys), func(e api.Election) bool {
 		return !strings.Contains(e.Name, find) && !strings.Contains(e.Owner, find) && !strings.Contains(e.Error, find)
 	})
+	slices.SortFunc(all, compareElections)
 	v := api.FailingElections{Stale: states.stale, Prefix: prefix, Find: find, Limit: limit, After: after, Total: len(all), Unlisted: unlisted}
 	rows, previous, next := cutPage(all, limit, func(e api.Election) (string, bool) { return e.Name, e.Name > after })
 	v.Elections, v.Previous, v.Next = append([]api.Election{}, rows...), previous, next
 	return v, h.addLocks(ctx, states, v.Elections)
 }
 
-// listFailing returns the singletons and keys with a prefix that do not run, by name. It reads no lock of a key, since there may
+// listFailing returns the singletons and keys with a prefix that do not run, each by name. It reads no lock of a key, since there may
 // be thousands: addLocks completes the rows to show. unlisted counts the keys that no process names.
-func (h *handler) listFailing(ctx context.Context, states *electionStates, prefix string) (all []api.Election, unlisted int, err error) {
-	keys := make(map[string]api.Election)
+func (h *handler) listFailing(ctx context.Context, states *electionStates, prefix string) (singletons, keys []api.Election, unlisted int, err error) {
+	keysByName := make(map[string]api.Election)
 	namedKeys := make(map[string]int) // by the prefix of their spread
-	var singletons []api.Election
 	for name, published := range states.byName {
 		at := slices.IndexFunc(published, func(p publishedState) bool { return p.IsFailing() })
 		if at < 0 {
 			continue
 		}
 		if prefixLen := published[at].PrefixLen; prefixLen > 0 && prefixLen < len(name) {
-			keys[name] = states.describe(&api.Lock{Name: name})
+			keysByName[name] = states.describe(&api.Lock{Name: name})
 			namedKeys[name[:prefixLen]]++
 		} else {
 			singletons = append(singletons, api.Election{Name: name})
@@ -60,8 +60,8 @@ func (h *handler) listFailing(ctx context.Context, states *electionStates, prefi
 	}
 	for _, s := range states.spreads {
 		for _, key := range slices.Concat(s.FailingKeys, s.LeaderlessKeys) {
-			if name := s.Prefix + key; keys[name].Name == "" && strings.HasPrefix(name, prefix) {
-				keys[name] = api.Election{Name: name}
+			if name := s.Prefix + key; keysByName[name].Name == "" && strings.HasPrefix(name, prefix) {
+				keysByName[name] = api.Election{Name: name}
 				namedKeys[s.Prefix]++
 			}
 		}
@@ -71,12 +71,14 @@ func (h *handler) listFailing(ctx context.Context, states *electionStates, prefi
 	}
 	// A singleton may run in one process after it has failed in another.
 	if err := h.addLocks(ctx, states, singletons); err != nil {
-		return nil, 0, err
+		return nil, nil, 0, err
 	}
-	all = slices.AppendSeq(slices.DeleteFunc(singletons, func(e api.Election) bool { return !needsLeader(e.State) }), maps.Values(keys))
-	slices.SortFunc(all, func(a, b api.Election) int { return cmp.Compare(a.Name, b.Name) })
-	return all, unlisted, nil
+	singletons = slices.DeleteFunc(singletons, func(e api.Election) bool { return !needsLeader(e.State) })
+	slices.SortFunc(singletons, compareElections)
+	return singletons, slices.SortedFunc(maps.Values(keysByName), compareElections), unlisted, nil
 }
+
+func compareElections(a, b api.Election) int { return cmp.Compare(a.Name, b.Name) }
 
 // addLocks completes rows from their locks.
 func (h *handler) addLocks(ctx context.Context, states *electionStates, rows []api.Election) error {
@@ -112,13 +114,12 @@ func (h *handler) sumUpFailing(ctx context.Context) (*api.Failing, *electionStat
 }
 
 func (h *handler) firstFailing(ctx context.Context, states *electionStates) (first []api.Election, count int, err error) {
-	all, unlisted, err := h.listFailing(ctx, states, "" /* prefix */)
+	singletons, keys, unlisted, err := h.listFailing(ctx, states, "" /* prefix */)
 	if err != nil {
 		return nil, 0, err
 	}
-	isKey := func(e api.Election) bool { return e.Spread != "" || e.State == "" }
-	first = slices.Concat(slices.DeleteFunc(slices.Clone(all), isKey), slices.DeleteFunc(slices.Clone(all), func(e api.Election) bool { return !isKey(e) }))
-	first = first[:min(len(first), failingRows)]
+	all := slices.Concat(singletons, keys)
+	first = all[:min(len(all), failingRows)]
 	if err := h.addLocks(ctx, states, first); err != nil {
 		return nil, 0, err
 	}
