@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/door"
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
 // This file keeps the record of who has done what, and why.
@@ -27,22 +28,9 @@ func checkAudit(a quorumlock.Audit) error {
 
 // shortened returns the action with an audit that fits into a command of the cluster, whose limit counts bytes.
 func (a Action) shortened() Action {
-	a.By = shorten(a.By, quorumlock.MaxReasonLen)
-	a.Reason = shorten(a.Reason, quorumlock.MaxReasonLen)
+	a.By = printable.Shorten(a.By, quorumlock.MaxReasonLen)
+	a.Reason = printable.Shorten(a.Reason, quorumlock.MaxReasonLen)
 	return a
-}
-
-// shorten cuts a text between two characters, and marks the cut.
-func shorten(text string, maxBytes int) string {
-	const mark = "…"
-	if len(text) <= maxBytes {
-		return text
-	}
-	end := maxBytes - len(mark)
-	for end > 0 && !utf8.RuneStart(text[end]) {
-		end--
-	}
-	return text[:end] + mark
 }
 
 // logAction logs an action that Authorize has allowed. It is a warning, because the default logger drops lower levels.
@@ -53,8 +41,8 @@ func (h *handler) logAction(a Action, err error) {
 	}
 	const maxBytes = quorumlock.MaxNameLen + 64 // a name with its token; the request may have had any length
 	log := door.Core(h.node).Logger()
-	log.Warn("dashboard action", "kind", string(a.Kind), "target", shorten(a.target(), maxBytes),
-		"user", shorten(a.By, maxBytes), "reason", a.Reason, "result", shorten(result, maxBytes))
+	log.Warn("dashboard action", "kind", string(a.Kind), "target", printable.Shorten(a.target(), maxBytes),
+		"user", printable.Shorten(a.By, maxBytes), "reason", a.Reason, "result", printable.Shorten(result, maxBytes))
 }
 
 // target says what the action applies to.

@@ -20,6 +20,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/internal/cluster/health"
+	"github.com/quorumlock/quorumlock/internal/work"
 )
 
 //go:embed templates
@@ -78,6 +79,7 @@ var templateFuncs = template.FuncMap{
 	"minus":                 func(a, b uint64) uint64 { return a - b },
 	"previousWaitersOffset": func(from int) int { return max(from-maxWaitersShown, 0) },
 	"trimErrorPrefix":       func(cause string) string { return strings.TrimPrefix(cause, "quorumlock: ") },
+	"isFunctionFailure":     func(problem string) bool { return problem == work.FunctionFailed },
 	"message":               health.Parse,
 	"otherWarnings":         health.OtherWarnings,
 	"spreadRows":            spreadRows,

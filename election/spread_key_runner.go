@@ -153,7 +153,7 @@ func (r *keyRunner) countFailure() {
 }
 
 func (r *keyRunner) setFailure(what string, err error) {
-	blamesMember := what == functionFailed && !r.FailsAnywhere
+	blamesMember := what == work.FunctionFailed && !r.FailsAnywhere
 	r.fail(work.Failure{Problem: what}, err, blamesMember)
 }
 

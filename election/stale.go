@@ -7,10 +7,8 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
 	"github.com/quorumlock/quorumlock/internal/door"
+	"github.com/quorumlock/quorumlock/internal/work"
 )
-
-// writesAreStale says in the node's warning why an election is failing. The runbook quotes it.
-const writesAreStale = "its writes keep being rejected as stale"
 
 // maxStaleWarningLifetime bounds how long a warning outlasts two rejections that were far apart.
 const maxStaleWarningLifetime = 24 * time.Hour
@@ -53,7 +51,7 @@ func (w *staleWarning) record(termErr, err error) {
 	w.remove = nil
 	w.streak.record(termErr, err)
 	if w.streak.needsWarning() {
-		w.remove = door.Elections(w.node).AddFailure(w.name, writesAreStale, err)
+		w.remove = door.Elections(w.node).AddFailure(w.name, work.WritesAreStale, err)
 	}
 }
 

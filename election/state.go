@@ -55,7 +55,7 @@ func (s *electionState) fail(f work.Failure, err error) {
 		if e.IsFailing() {
 			f.Since, f.Attempts = e.Since, e.Attempts
 		}
-		if f.Problem == functionFailed || f.Problem == writesAreStale {
+		if work.IsRetried(f.Problem) {
 			f.Attempts++
 		}
 		e.Failure = f

@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/pkg/backoff"
 	"github.com/quorumlock/quorumlock/internal/routing"
+	"github.com/quorumlock/quorumlock/internal/work"
 )
 
 const (
@@ -22,14 +23,6 @@ const (
 	// A call that fails after more than slowestFailure has probably worked until then. A quicker one may only have waited for a
 	// timeout, such as the 127 s in which Linux gives up connecting.
 	slowestFailure = 5 * time.Minute
-)
-
-// These phrases say in the node's warning and on the dashboard why an election is failing.
-const (
-	functionFailed   = "its function has failed"
-	functionIsStuck  = "its function ignores that its term has ended"
-	handlerIsStuck   = "the handler of a request ignores that its term has ended"
-	healthCheckFails = "its health check fails"
 )
 
 // A campaigner does the parts of a termLoop in which a call of Run differs from a key of a Spread.
@@ -100,9 +93,9 @@ func (l *termLoop) attempt(ctx context.Context) error {
 	returned := make(chan struct{})
 	waitForStuckReport := l.config.watchForStuck(t, l.log, returned, func() {
 		stopRecovery()
-		what := functionIsStuck
+		what := work.FunctionIsStuck
 		if l.gate.IsInUse() {
-			what = handlerIsStuck
+			what = work.HandlerIsStuck
 			l.log.Error("the handler of a routed request ignores its context, and keeps the lock from moving", "token", t.Token())
 		}
 		l.setFailure(what, t.Err())
@@ -197,9 +190,9 @@ func (l *termLoop) report(t *Term, termErr, err error) ending {
 func (l *termLoop) reportFailure(err error) {
 	withStack(l.log, err).Error("function failed", "err", err)
 	if !errors.Is(err, fencing.ErrStale) {
-		l.setFailure(functionFailed, err)
+		l.setFailure(work.FunctionFailed, err)
 	} else if l.stale.needsWarning() {
-		l.setFailure(writesAreStale, err)
+		l.setFailure(work.WritesAreStale, err)
 	}
 	l.countFailure()
 }

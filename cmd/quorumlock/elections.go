@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/work"
 )
 
 const (
@@ -16,9 +16,6 @@ const (
 	// recoveryNote says why a repaired key or singleton is still shown as failing.
 	recoveryNote = "It counts as running after about 10 s without a failure, or later if the earlier attempts were slow to fail."
 )
-
-// retriedProblems are the values of api.Election.Problem after which the function has returned, and is called again.
-var retriedProblems = []string{"its function has failed", "its writes keep being rejected as stale"}
 
 // elections implements "quorumlock elections", which lists the singletons and the spreads.
 func (t *tool) elections() func(context.Context, []string) error {
@@ -137,7 +134,7 @@ func electionStep(e api.Election) (step, command string) {
 func isTryingAgain(e api.Election) bool {
 	// A singleton releases its lock for the backoff. So while it is held, NextRetry is that of another process.
 	isHeldSingleton := e.Spread == "" && e.Session != ""
-	return e.State == api.StateFailing && slices.Contains(retriedProblems, e.Problem) && (e.NextRetry.IsZero() || isHeldSingleton)
+	return e.State == api.StateFailing && work.IsRetried(e.Problem) && (e.NextRetry.IsZero() || isHeldSingleton)
 }
 
 // retry implements "quorumlock retry", which ends the backoff of a key or a singleton.

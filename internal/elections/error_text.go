@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"unicode"
+
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 )
 
 const (
@@ -15,7 +17,7 @@ const (
 // ShortErrorText returns the text of an application's error as one short, printable line. That text may have secrets, so it
 // belongs only where the dashboard reads it: in Status.Warnings, and in the values of package work.
 func ShortErrorText(err error) string {
-	return truncateText(oneLine(truncateText(errorText(err), maxScannedText)), maxErrorText)
+	return printable.Shorten(oneLine(printable.Shorten(errorText(err), maxScannedText)), maxErrorText)
 }
 
 // errorText calls the Error method, which panics if err holds a nil pointer, for example.
@@ -35,12 +37,4 @@ func errorText(err error) (text string) {
 func oneLine(text string) string {
 	isGap := func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }
 	return strings.Join(strings.FieldsFunc(strings.ToValidUTF8(text, "\uFFFD"), isGap), " ")
-}
-
-// truncateText cuts text to limit bytes, between two characters, and marks the cut.
-func truncateText(text string, limit int) string {
-	if len(text) <= limit {
-		return text
-	}
-	return strings.ToValidUTF8(text[:limit], "") + "..."
 }

@@ -30,7 +30,7 @@ func TestErrorTextIsOneShortLine(t *testing.T) {
 
 	long := ShortErrorText(errors.New("x" + strings.Repeat("é", 1<<20)))
 	require.True(t, utf8.ValidString(long))
-	require.Equal(t, "x"+strings.Repeat("é", maxErrorText/2-1)+"...", long)
+	require.Equal(t, "x"+strings.Repeat("é", maxErrorText/2-2)+"…", long)
 
 	indented := "<html>" + strings.Repeat("\n\t", maxErrorText) + "unavailable"
 	require.Equal(t, "<html> unavailable", ShortErrorText(errors.New(indented)))
@@ -43,7 +43,7 @@ func TestErrorTextIsUnchanged(t *testing.T) {
 
 // In an outage, thousands of keys may fail with the body of an error page.
 func TestErrorTextReadsOnlyTheBeginning(t *testing.T) {
-	require.Equal(t, "503 ...", ShortErrorText(errors.New("503"+strings.Repeat(" ", maxScannedText)+"unavailable")))
+	require.Equal(t, "503 …", ShortErrorText(errors.New("503"+strings.Repeat(" ", maxScannedText)+"unavailable")))
 }
 
 type panickingError struct{}

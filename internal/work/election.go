@@ -21,9 +21,21 @@ type Election struct {
 	IsOnlyListed bool `json:"only_listed"`
 }
 
+// These values of Failure.Problem say in the node's warning and on the dashboard why an election is failing. The runbook quotes them.
+const (
+	FunctionFailed   = "its function has failed"
+	WritesAreStale   = "its writes keep being rejected as stale"
+	FunctionIsStuck  = "its function ignores that its term has ended"
+	HandlerIsStuck   = "the handler of a request ignores that its term has ended"
+	HealthCheckFails = "its health check fails"
+)
+
+// IsRetried reports whether a problem means that the function has returned, and is called again.
+func IsRetried(problem string) bool { return problem == FunctionFailed || problem == WritesAreStale }
+
 // A Failure is the part of an Election that is set while it fails.
 type Failure struct {
-	Problem  string `json:"problem"` // what fails, such as "its function has failed"
+	Problem  string `json:"problem"` // what fails, such as FunctionFailed
 	Error    string `json:"error"`
 	Since    int64  `json:"since"`
 	FailedAt int64  `json:"failed_at"` // the time of Error

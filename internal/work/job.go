@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 )
 
@@ -31,8 +32,7 @@ type RunRequest struct {
 
 // Encode returns r as the reason of a request to yield. It may cut the operator's reason short.
 func (r RunRequest) Encode() string {
-	text := fmt.Sprintf("%d %d %s", r.Number, r.Planned, r.Reason)
-	return strings.ToValidUTF8(text[:min(len(text), wire.MaxReason)], "")
+	return printable.Shorten(fmt.Sprintf("%d %d %s", r.Number, r.Planned, r.Reason), wire.MaxReason)
 }
 
 // ParseRunRequest is the reverse of Encode. ok is false for any other reason.

@@ -5,15 +5,15 @@ import (
 	"encoding/json/v2"
 	"iter"
 	"slices"
-	"strings"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/printable"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
 // encode returns v as the value of a lock. texts point into v, and the longest of them is shortened until the value fits.
 func encode(v any, texts ...*string) string {
-	const ellipsis, step = "...", 24
+	const step = 24
 	for {
 		value, _ := json.Marshal(v, json.OmitZeroStructFields(true), jsontext.AllowInvalidUTF8(true)) // strings and numbers cannot fail
 		if len(value) <= wire.MaxValue || len(texts) == 0 {
@@ -23,7 +23,7 @@ func encode(v any, texts ...*string) string {
 		if len(*longest) <= step {
 			return string(value)
 		}
-		*longest = strings.ToValidUTF8((*longest)[:len(*longest)-step], "") + ellipsis
+		*longest = printable.Shorten(*longest, max(len(*longest)-step, step))
 	}
 }
 

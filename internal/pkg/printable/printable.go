@@ -21,3 +21,12 @@ func Escape(text string) string {
 	}
 	return b.String()
 }
+
+// Shorten cuts text between two characters, and marks the cut. The result has at most maxBytes, which must leave room for the mark.
+func Shorten(text string, maxBytes int) string {
+	const mark = "…"
+	if len(text) <= maxBytes {
+		return text
+	}
+	return strings.ToValidUTF8(text[:maxBytes-len(mark)], "") + mark
+}

@@ -81,8 +81,8 @@ var mayImport = map[string][]string{
 	"internal/jobs/cron": {"internal/state/cronmark", "locktype", "internal/state/wire", "internal/pkg/check", "internal/pkg/limits"},
 	"internal/jobs":      {"internal/state/cronmark", "locktype", "internal/jobs/cron", "internal/node", "internal/pkg/...", "internal/protocol", "internal/session", "internal/state/wire"},
 	"internal/routing":   {"internal/holdctx"},
-	"internal/work":      {"internal/jobs/cron", "internal/pkg/limits", "locktype", "queue", "internal/pkg/errs", "internal/pkg/proc", "internal/session", "internal/state/wire"},
-	"internal/elections": {"locktype", "internal/pkg/check", "internal/pkg/namedstats"},
+	"internal/work":      {"internal/pkg/printable", "internal/jobs/cron", "internal/pkg/limits", "locktype", "queue", "internal/pkg/errs", "internal/pkg/proc", "internal/session", "internal/state/wire"},
+	"internal/elections": {"internal/pkg/printable", "locktype", "internal/pkg/check", "internal/pkg/namedstats"},
 
 	// The whole node.
 	"internal/assembly": {"internal/work", "internal/elections", "internal/routing", "internal/jobs", "locktype", "internal/cluster/health", "internal/node"},
@@ -93,9 +93,9 @@ var mayImport = map[string][]string{
 	"app":                    {"internal/jobs/cron", "internal/spread", "internal/door", "internal/routing", ".", "fencing", "internal/engine/datadir", "internal/origin", "internal/pkg/hostport", "internal/pkg/logqueue", "internal/pkg/secrets", "internal/typed", "internal/engine/datadir"},
 	"election":               {"internal/work", "internal/session", "internal/state/cronmark", "internal/elections", "internal/routing", "internal/jobs", "internal/door", "internal/pkg/backoff", "internal/pkg/check", "internal/jobs/cron", "internal/spread", "internal/pkg/proc", ".", "sessions", "fencing", "internal/holdctx", "internal/link", "internal/node", "internal/pkg/logqueue"},
 	"election/router":        {".", "election", "fencing", "fencing/httpfence", "sessions", "internal/door", "internal/routing", "internal/spread", "internal/pkg/backoff", "internal/pkg/check"},
-	"dashboard":              {"internal/discovery/exchange", "internal/work", "internal/state/cronmark", "internal/door", ".", "dashboard/api", "queue", "sessions", "fencing", "internal/typed", "internal/node", "internal/origin", "internal/protocol", "internal/engine/raft", "internal/cluster/health", "internal/jobs/cron", "internal/spread"},
+	"dashboard":              {"internal/pkg/printable", "internal/discovery/exchange", "internal/work", "internal/state/cronmark", "internal/door", ".", "dashboard/api", "queue", "sessions", "fencing", "internal/typed", "internal/node", "internal/origin", "internal/protocol", "internal/engine/raft", "internal/cluster/health", "internal/jobs/cron", "internal/spread"},
 	"dashboard/...":          {}, // programs that read the JSON link no Raft
-	"cmd/...":                {"internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed", "internal/cluster/health", "internal/cluster/backup", "internal/engine/datadir", "locktype"},
+	"cmd/...":                {"internal/work", "internal/boottime", ".", "dashboard/api", "internal/pkg/hostport", "internal/typed", "internal/cluster/health", "internal/cluster/backup", "internal/engine/datadir", "locktype"},
 	"adapters/...":           {".", "fencing", "adapters/internal/...", "locktest"},
 	"adapters/internal/once": {"internal/jobs", "internal/door", ".", "internal/node", "internal/pkg/check", "internal/jobs/cron"},
 	"adapters/redistier":     {".", "fencing", "internal/boottime", "internal/holdctx"},
