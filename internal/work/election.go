@@ -21,7 +21,7 @@ type Election struct {
 	IsOnlyListed bool `json:"only_listed"`
 }
 
-// These values of Failure.Problem say in the node's warning and on the dashboard why an election is failing. The runbook quotes them.
+// These values of Failure.Problem say in the node's warning and on the dashboard why an election is failing. The manual quotes some.
 const (
 	FunctionFailed   = "its function has failed"
 	WritesAreStale   = "its writes keep being rejected as stale"
