@@ -6,8 +6,6 @@ import (
 	"net"
 	"net/http"
 	"runtime"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock"
@@ -20,8 +18,7 @@ type member struct {
 	session *quorumlock.Session // if the last order opened one
 	others  int                 // goroutines that are not the replica's
 	empty   float64             // bytes resident before it was opened
-	links   atomic.Int64
-	load    *steadyLoad // if an order began one
+	load    *steadyLoad         // if an order began one
 }
 
 // memberOrders are the orders to one replica, by name.
@@ -67,39 +64,15 @@ func (m *member) open(ctx context.Context, o order, _ map[string]float64) (err e
 	return m.node.Ready(ctx)
 }
 
-// serve serves clients, and counts their links.
+// serve serves clients.
 func (m *member) serve(address string) error {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
 		return err
 	}
 	server := &http.Server{Handler: remote.NewHandler(m.node, remote.HandlerOptions{})}
-	go server.Serve(&counting{l, &m.links}) // ends with the process
+	go server.Serve(l) // ends with the process
 	return nil
-}
-
-type counting struct {
-	net.Listener
-	open *atomic.Int64
-}
-
-func (l *counting) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
-	}
-	l.open.Add(1)
-	return &counted{Conn: c, closed: sync.OnceFunc(func() { l.open.Add(-1) })}, nil
-}
-
-type counted struct {
-	net.Conn
-	closed func()
-}
-
-func (c *counted) Close() error {
-	c.closed()
-	return c.Conn.Close()
 }
 
 // burden measures what clients cost the process.
@@ -117,7 +90,9 @@ func (m *member) burden(ctx context.Context, o order, values map[string]float64)
 		values["cpu_percent"] = percent
 	}
 	values["entries_per_s"] = float64(applied()-before) / time.Since(began).Seconds()
-	values["links"] = float64(m.links.Load())
+	if m.node != nil {
+		values["links"] = float64(m.node.Stats().Links)
+	}
 	if n, ok := openDescriptors(); ok {
 		values["descriptors"] = n
 	}
@@ -128,7 +103,7 @@ func (m *member) status(_ context.Context, _ order, values map[string]float64) e
 	s := m.node.Status()
 	g := s.Groups[0]
 	values["leader"], values["locks"] = float64(g.Leader), float64(g.Locks)
-	values["links"] = float64(m.links.Load())
+	values["links"] = float64(m.node.Stats().Links)
 	values["term"], values["applied"] = float64(g.Term), float64(g.Applied)
 	return s.Err
 }
