@@ -136,8 +136,8 @@ func (in *Instance) serve(s *peer.Stream) {
 			err = in.acceptInvitation(request.Invitation, request.Report)
 		case request.Promote != 0:
 			err = in.promote(request.Report.Cluster, request.Promote)
-		case request.Retire != 0:
-			in.retire(request.Report.Cluster, request.Retire)
+		case request.Retire != 0 && request.Report.Replica != nil:
+			err = in.retire(request.Report.Cluster, request.Retire, request.Report.Replica.ID)
 		}
 		if err != nil {
 			response.Refusal = err.Error()
@@ -233,9 +233,9 @@ func (in *Instance) observe(m *exchange.Message) {
 
 // affectsPlan reports whether the leader might act differently on one of two reports from an address.
 func affectsPlan(a, b *report.Report) bool {
-	stage := func(r *report.Report) [6]bool {
+	stage := func(r *report.Report) [7]any {
 		s := cmp.Or(r.Replica, new(report.ReplicaState))
-		return [6]bool{r.Leaving, r.Available, r.Cluster != nil, s.ID != 0, s.Ready, s.Drained}
+		return [7]any{r.Leaving, r.Available, r.Cluster != nil, s.ID != 0, s.Ready, s.Drained, s.Leader}
 	}
 	return a.Instance != b.Instance || stage(a) != stage(b)
 }

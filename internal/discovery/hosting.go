@@ -261,6 +261,8 @@ func (in *Instance) hostedLocked(c *report.Cluster, id uint64) *hosted {
 	return nil
 }
 
+var errNotHosted = errors.New("it does not host that replica")
+
 // promote makes the given replica of c a voter. Only the replica itself can do that, since it alone knows that it has
 // caught up.
 func (in *Instance) promote(c *report.Cluster, id uint64) error {
@@ -268,19 +270,26 @@ func (in *Instance) promote(c *report.Cluster, id uint64) error {
 	h := in.hostedLocked(c, id)
 	in.mu.Unlock()
 	if h == nil {
-		return errors.New("it does not host that replica")
+		return errNotHosted
 	}
 	return h.node.Roster().Promote()
 }
 
-// retire makes the given replica of c hand over its duties, if this instance hosts it.
-func (in *Instance) retire(c *report.Cluster, id uint64) {
+// retire makes the given replica of c hand over its duties, if its leader asks. A former leader's request may
+// arrive late, when the next leader already counts on this replica to take over the slots of another.
+func (in *Instance) retire(c *report.Cluster, id, askedBy uint64) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if h := in.hostedLocked(c, id); h != nil {
-		h.State.Retiring = true
-		proc.Signal(h.retire)
+	h := in.hostedLocked(c, id)
+	switch {
+	case h == nil:
+		return errNotHosted
+	case h.State.Leader != askedBy:
+		return errors.New("its replica does not follow this leader")
 	}
+	h.State.Retiring = true
+	proc.Signal(h.retire)
+	return nil
 }
 
 // drainOnRequest hands over the replica's duties once it is told to retire, and then sends its clients elsewhere.

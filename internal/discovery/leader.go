@@ -139,8 +139,7 @@ func (l *leadership) take(ctx context.Context, s plan.Step) error {
 	case plan.StepRetire:
 		in.Log.Debug("retiring a voter", "replica", s.ID, "address", s.Address, "instance", in.names.Of(s.Address), "why", s.Reason)
 		if s.ID == l.hosted.ID {
-			in.retire(l.hosted.Cluster, s.ID)
-			return nil
+			return in.retire(l.hosted.Cluster, s.ID, l.hosted.ID)
 		}
 		_, err := in.contacts.call(ctx, s.Address, exchange.Message{Retire: s.ID})
 		return err

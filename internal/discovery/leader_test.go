@@ -88,3 +88,17 @@ func TestNewLeaderReliesOnTheFormerLeaderOnlyForAWhile(t *testing.T) {
 		require.False(t, leaving().Roles().HasUnlisted)
 	})
 }
+
+// The next leader may already have retired another voter, whose slots this one must take.
+func TestFormerLeaderRetiresNobody(t *testing.T) {
+	runInBubble(t, "late request", func(t *testing.T, f *fixture) {
+		in, c := f.open(3), clusterOf(1, 1, 1, 2, 3)
+		former := leaderReport(c, 1)
+		in.follow(former)
+		in.invite(3, former)
+		in.updateState(in.hosted, report.RaftState{Ready: true, Quorum: true, Leader: 2}, nil)
+
+		require.ErrorContains(t, in.retire(c, 3, 1), "does not follow this leader")
+		require.False(t, in.report().Replica.Retiring)
+	})
+}

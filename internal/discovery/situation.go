@@ -192,6 +192,7 @@ func (l *leadership) describeLocked(m report.Member, health []locktype.ReplicaHe
 		info.CaughtUp = info.CaughtUp || r.Running()
 		info.Retiring = r.Replica.Retiring
 		info.Drained = r.Replica.Drained
+		info.Outdated = r.Replica.Leader != l.hosted.ID
 	}
 	silence := in.Uptime() - l.since
 	switch i := slices.IndexFunc(health, func(h locktype.ReplicaHealth) bool { return h.ID == m.ID }); {

@@ -180,7 +180,8 @@ func (s Situation) voteChanges() (steps []Step) {
 	}
 
 	removalIsPending := voters.Has(func(m InstanceInfo) bool { return m.Retiring || m.Ended })
-	if len(unwanted) == 0 || len(voters) == 1 || removalIsPending {
+	mayBePending := voters.Has(func(m InstanceInfo) bool { return m.Outdated && !m.Suspect })
+	if len(unwanted) == 0 || len(voters) == 1 || removalIsPending || mayBePending {
 		return steps
 	}
 	return append(steps, s.retirement(unwanted)...)
@@ -210,6 +211,8 @@ func (s Situation) retirement(unwanted InstanceInfos) []Step {
 		return nil
 	case next.Leaving:
 		return []Step{{StepRetire, next.ID, next.Address, next.whyRetired()}}
+	case len(responding) == 0: // no voter is known to take its slots
+		return nil
 	case !s.Overdue && s.Staying().Has(func(m InstanceInfo) bool { return m.Voting && m.Suspect }): // the quorum may need it
 		return nil
 	}

@@ -27,6 +27,7 @@ func TestPlan(t *testing.T) {
 		apart   = InstanceInfo{Address: "apart", Machine: "b", Age: time.Minute}
 	)
 	young := func(m InstanceInfo) InstanceInfo { m.Age = 10 * time.Second; return m }
+	outdated := func(m InstanceInfo) InstanceInfo { m.Outdated = true; return m }
 	lessYoung := func(m InstanceInfo) InstanceInfo { m.Age = 40 * time.Second; return m }
 	late := func(m InstanceInfo) InstanceInfo { m.Late = true; return m }
 	crashed := func(m InstanceInfo) InstanceInfo {
@@ -106,6 +107,10 @@ func TestPlan(t *testing.T) {
 		{"an overdue voter retires", Situation{Members: all{voter, {Voting: true, Leaving: true, Overdue: true}, behind}}, on(StepRetire, 2)},
 		{"the leader retires last", Situation{Members: all{leaving, leaving}}, on(StepRetire, 2)},
 		{"one retires at a time", Situation{Members: all{voter, leaving, {Voting: true, Retiring: true}}}, nil},
+		{"a new leader retires nobody by an old report", Situation{Members: all{young(voter), outdated(voter)}}, nil},
+		{"even if it is in a hurry", Situation{Members: all{{Voting: true, Leaving: true, Overdue: true}, outdated(voter)}, Overdue: true}, nil},
+		{"but waits for no report of a suspect", Situation{Members: all{voter, voter, leaving, voter, outdated(suspect), ready}}, on(StepRetire, 3)},
+		{"the leader leaves no slots to a suspect", Situation{Members: all{young(voter), suspect}, Overdue: true}, nil},
 		{"the last voter stops", Situation{Members: all{leaving}}, on(StepStop, 1)},
 		{"an old ID retires", Situation{Members: all{voter, voter, voter}, HighestID: retirementAge + 2}, on(StepRetire, 1)},
 		{"but not for a newcomer", Situation{Members: all{voter, young(ready)}, HighestID: retirementAge + 2}, nil},

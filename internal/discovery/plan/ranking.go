@@ -29,6 +29,7 @@ type InstanceInfo struct {
 	Overdue  bool // and has waited long enough for a substitute
 	Retiring bool
 	Drained  bool
+	Outdated bool // its report does not name this leader yet, so an earlier leader may have retired it since
 }
 
 func (m InstanceInfo) stays() bool      { return !m.Silent && !m.Ended && !m.Leaving && !m.Retiring }
