@@ -20,7 +20,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/origin"
-	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
 // Options configure the dashboard. The zero value shows everything to callers on this machine, and allows no changes.
@@ -206,7 +205,7 @@ func (h *handler) status() (s quorumlock.Status, inGrace bool) {
 }
 
 func (h *handler) servePage(resp *responder, p page) error {
-	ctx, cancel := context.WithTimeout(protocol.PreferHosted(resp.r.Context()), pageLoadTimeout)
+	ctx, cancel := context.WithTimeout(resp.r.Context(), pageLoadTimeout)
 	defer cancel()
 	data, err := h.loadPage(ctx, resp, p)
 	if resp.stale && !isOutage(h.status()) { // the page would call the cluster healthy above the rows of the outage

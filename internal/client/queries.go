@@ -119,19 +119,27 @@ func (c *Conn) startQuery(ctx context.Context, q protocol.Query, window int) *pe
 	if !outboxOf(c.Current()).awaitCapacity(ctx) {
 		return nil
 	}
-	c.mu.Lock()
-	pq := &pendingQuery{conn: c, stream: c.Current(), responses: make(chan protocol.Response, window)}
-	if pq.stream == nil {
-		c.mu.Unlock()
+	pq := c.registerQuery(window)
+	if pq == nil {
 		return nil
 	}
-	c.lastQuery++
-	pq.number, q.Number = c.lastQuery, c.lastQuery
-	c.pending[pq.number] = pq.responses
-	c.mu.Unlock()
 	c.hooks.beforeQuery() // an idle client may have paused its lease renewals, and must resume them
 	pq.offset = outboxOf(pq.stream).offset()
 	pq.send(q.TruncateStrings()) // the server would close the link on an overlong frame
+	return pq
+}
+
+// registerQuery returns a query on the current link that is yet to be sent, or nil if there is no link.
+func (c *Conn) registerQuery(window int) *pendingQuery {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	stream := c.Current()
+	if stream == nil {
+		return nil
+	}
+	c.lastQuery++
+	pq := &pendingQuery{conn: c, stream: stream, number: c.lastQuery, responses: make(chan protocol.Response, window)}
+	c.pending[pq.number] = pq.responses
 	return pq
 }
 
@@ -194,16 +202,29 @@ func (c *Conn) deliverResponse(encoded []byte) error {
 // ListAfter implements protocol.Reader. It lists the locks with a prefix, starting after the given name. If the link
 // breaks, the listing resumes on the next link after the last name received.
 func (c *Conn) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
+	return c.listAfter(ctx, prefix, after, nil /* hosted */)
+}
+
+func (c *Conn) listAfter(ctx context.Context, prefix, after string, hosted HostedState) iter.Seq2[locktype.LockInfo, error] {
 	return func(yield func(locktype.LockInfo, error) bool) {
-		q := &protocol.Query{Kind: protocol.QueryLocks, Prefix: prefix, After: after}
-		err := StreamQuery(ctx, c, func() *protocol.Query { return q }, func(locks []locktype.LockInfo) bool {
-			for _, l := range locks {
-				if !yield(l, nil) {
-					return false
-				}
-				q.After = l.Name
+		last := after
+		take := func(l locktype.LockInfo) bool {
+			last = l.Name
+			return yield(l, nil)
+		}
+		err := c.retryStream(ctx, func() error {
+			if r := c.startHostedRead(ctx, hosted); r != nil {
+				return readHosted(r, r.state.ListAfter(r.ctx, prefix, last), take)
 			}
-			return len(locks) > 0 // an empty page marks the end of the list
+			q := protocol.Query{Kind: protocol.QueryLocks, Prefix: prefix, After: last}
+			return streamOnce(ctx, c, q, func(locks []locktype.LockInfo) bool {
+				for _, l := range locks {
+					if !take(l) {
+						return false
+					}
+				}
+				return len(locks) > 0 // an empty page marks the end of the list
+			})
 		})
 		if err != nil {
 			yield(locktype.LockInfo{}, err)
@@ -215,53 +236,67 @@ func (c *Conn) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[lo
 // EventMissed and restarts on the next replica. That replica starts the watch only after it has applied everything that
 // the previous one reported, so events never go back in time.
 func (c *Conn) Watch(ctx context.Context, prefix string, yield func(locktype.Event, error) bool) {
-	started, stopped := false, false
-	err := StreamQuery(ctx, c, func() *protocol.Query {
+	c.watch(ctx, prefix, yield, nil /* hosted */)
+}
+
+func (c *Conn) watch(ctx context.Context, prefix string, yield func(locktype.Event, error) bool, hosted HostedState) {
+	started := false
+	take := func(e locktype.Event) bool {
+		started = true
+		return yield(e, nil)
+	}
+	err := c.retryStream(ctx, func() error {
 		if started && !yield(locktype.Event{Kind: locktype.EventMissed}, nil) {
-			stopped = true
-			return nil
+			return errStopped
 		}
 		started = false
-		return &protocol.Query{Kind: protocol.QueryWatch, Prefix: prefix, Notable: protocol.NotablePreferred(ctx), OneLock: protocol.OneLockPreferred(ctx)}
-	}, func(events []protocol.SentEvent) bool {
-		for _, e := range events {
-			if e.Cause != 0 { // an error travels as a numeric code and a note, so rebuild it
-				e.Event.Cause = machine.EffectError(&lockfsm.Effect{Cause: e.Cause, Note: e.Note})
-			}
-			if started, stopped = true, !yield(e.Event, nil); stopped {
-				break
-			}
+		if r := c.startHostedRead(ctx, hosted); r != nil {
+			return readHosted(r, func(yield func(locktype.Event, error) bool) { r.state.Watch(r.ctx, prefix, yield) }, take)
 		}
-		return !stopped
+		q := protocol.Query{Kind: protocol.QueryWatch, Prefix: prefix, Notable: protocol.NotablePreferred(ctx), OneLock: protocol.OneLockPreferred(ctx)}
+		return streamOnce(ctx, c, q, func(events []protocol.SentEvent) bool {
+			for _, e := range events {
+				if e.Cause != 0 { // an error travels as a numeric code and a note, so rebuild it
+					e.Event.Cause = machine.EffectError(&lockfsm.Effect{Cause: e.Cause, Note: e.Note})
+				}
+				if !take(e.Event) {
+					return false
+				}
+			}
+			return true
+		})
 	})
+	if err == nil { // only the consumer ends a watch without an error
+		return
+	}
 	if started && errors.Is(err, ctx.Err()) {
 		err = ctx.Err()
 	}
-	if !stopped {
-		yield(locktype.Event{}, err)
-	}
+	yield(locktype.Event{}, err)
 }
 
 // StreamQuery runs a query that has a stream of responses, and calls handle for every response until handle returns
 // false. It calls next for the query to send, at the start and after every interruption, and stops if next returns nil.
 func StreamQuery[T any](ctx context.Context, c *Conn, next func() *protocol.Query, handle func(T) bool) error {
+	return c.retryStream(ctx, func() error {
+		q := next()
+		if q == nil {
+			return errStopped
+		}
+		return streamOnce(ctx, c, *q, handle)
+	})
+}
+
+// retryStream repeats an attempt at a streaming read until it returns an error. It returns nil for errStopped. Each
+// attempt first waits for this process's pending commands.
+func (c *Conn) retryStream(ctx context.Context, attempt func() error) error {
 	m, err := c.manager, check.Context(ctx)
 	for err == nil {
 		if err = m.Flush(ctx); err != nil {
 			break
 		}
-		q, linkChanged := next(), m.Changed.Wait()
-		if q == nil {
-			return nil
-		}
-		if pq := c.startQuery(ctx, *q, protocol.StreamWindow); pq != nil {
-			err = readResponses(ctx, pq, handle)
-			if !pq.finished {
-				pq.send(protocol.Query{Kind: protocol.QueryCancel})
-			}
-			pq.unregister()
-		}
-		switch {
+		linkChanged := m.Changed.Wait()
+		switch err = attempt(); {
 		case err == errStopped:
 			return nil
 		case m.Err() != nil:
@@ -275,7 +310,21 @@ func StreamQuery[T any](ctx context.Context, c *Conn, next func() *protocol.Quer
 	return err
 }
 
-// errStopped signals that the consumer wants no more responses.
+// streamOnce sends q over the current link, and returns the result of readResponses. It returns nil if there is no link.
+func streamOnce[T any](ctx context.Context, c *Conn, q protocol.Query, handle func(T) bool) error {
+	pq := c.startQuery(ctx, q, protocol.StreamWindow)
+	if pq == nil {
+		return nil
+	}
+	defer pq.unregister()
+	err := readResponses(ctx, pq, handle)
+	if !pq.finished {
+		pq.send(protocol.Query{Kind: protocol.QueryCancel})
+	}
+	return err
+}
+
+// errStopped signals that a streaming read is complete, or that its consumer wants no more.
 var errStopped = errors.New("stopped")
 
 // readResponses passes each response to handle and acknowledges it, until the stream ends or handle returns false. It

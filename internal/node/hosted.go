@@ -81,11 +81,28 @@ func (h *hostedReplica) isVoter() bool {
 	return votes && state.Quorum
 }
 
+// hostedInCluster returns the instance's replica, or nil unless it has caught up with the given cluster.
+func hostedInCluster(d *discovery.Instance, cluster protocol.ClusterRef) *hostedReplica {
+	h, _ := d.Hosted().(*hostedReplica)
+	if h == nil || !h.local.Manager.IsReady() || cluster.ID == "" || cluster.ID != protocol.FormatID(h.local.ClusterIdentity().ID) {
+		return nil
+	}
+	return h
+}
+
+// hostedState implements client.HostedState.
+func hostedState(d *discovery.Instance, cluster protocol.ClusterRef, replica uint64) (state protocol.Reader, mayServe func() bool) {
+	h := hostedInCluster(d, cluster)
+	if h == nil || h.local.ReplicaID() != replica {
+		return nil, nil
+	}
+	return h.local.State, h.mayServe
+}
+
 // routeThroughHosted returns the instance's replica as a route to the slots, or nil unless it serves the given cluster.
 func routeThroughHosted(d *discovery.Instance, cluster protocol.ClusterRef) *client.HostedReplica {
-	h, _ := d.Hosted().(*hostedReplica)
-	if h == nil || !h.local.Manager.IsReady() || h.Monitor.QuorumContext().Err() != nil ||
-		cluster.ID == "" || cluster.ID != protocol.FormatID(h.local.ClusterIdentity().ID) {
+	h := hostedInCluster(d, cluster)
+	if h == nil || h.Monitor.QuorumContext().Err() != nil {
 		return nil
 	}
 	return &client.HostedReplica{DialMain: d.DialHosted, DialSlot: h.fast.Dial, IsVoter: h.isVoter, Lifetime: h.links, MayServe: d.MayServe}

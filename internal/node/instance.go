@@ -55,7 +55,8 @@ func OpenInstance(c Config, discover func(context.Context) ([]string, error), en
 	cl = client.NewInstanceClient(client.Config{Process: c.Process, Quotas: c.Quotas, OnJeopardy: c.OnJeopardy}, engineCfg.Groups, d.Route(),
 		func(cluster protocol.ClusterRef) *client.HostedReplica { return routeThroughHosted(d, cluster) })
 	former = newFormerHolds(cl, forwardingOperator{d}, c.Grace)
-	fastTier := fast.NewTier(cl.Manager.Manager, cl, cl.SlotRoute)
+	strictTier := cl.Reader(func(replica uint64) (protocol.Reader, func() bool) { return hostedState(d, cl.BoundCluster(), replica) })
+	fastTier := fast.NewTier(cl.Manager.Manager, strictTier, cl.SlotRoute)
 	in := &Instance{&Client{cl.Client, fastTier}, d, former}
 	n := newNode(cl.Manager.Manager, fastTier, staleReader{fastTier, in}, c.Tracer, in)
 	cl.Manager.Go(former.run)

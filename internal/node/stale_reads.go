@@ -42,42 +42,23 @@ func (in *Instance) hostedForStaleRead(ctx context.Context) *hostedReplica {
 	return nil
 }
 
-// hostedForLongRead returns the hosted replica if ctx prefers it, and if it serves the cluster of this instance's client. It
-// confirms a read with a quorum, as it would for the client.
-func (in *Instance) hostedForLongRead(ctx context.Context) *hostedReplica {
-	h := in.hosted()
-	if !protocol.HostedPreferred(ctx) || protocol.StaleAllowed(ctx) || routeThroughHosted(in.discovery, in.BoundCluster()) == nil {
-		return nil
-	}
-	if h != in.hosted() || in.Manager.Flush(ctx) != nil { // the read must show this process's own changes
-		return nil
-	}
-	return h
-}
-
-// streamHosted runs a read with many results at the hosted replica. It reports false if the client must make or complete the read.
-func streamHosted[T any](ctx context.Context, in *Instance, read func(context.Context, protocol.Reader, func(T, error) bool), yield func(T, error) bool) bool {
-	mayServe := func() bool { return true }
+// streamStale runs a stale read with many results at the hosted replica. It reports false if the client must make or
+// complete the read.
+func streamStale[T any](ctx context.Context, in *Instance, read func(protocol.Reader, func(T, error) bool), yield func(T, error) bool) bool {
 	h := in.hostedForStaleRead(ctx)
 	if h == nil {
-		if h = in.hostedForLongRead(ctx); h == nil {
-			return false
-		}
-		withQuorum, cancel := h.Monitor.WithQuorum(ctx)
-		defer cancel()
-		defer context.AfterFunc(h.links, cancel)()
-		ctx, mayServe = withQuorum, func() bool { return withQuorum.Err() == nil && h.mayServe() }
+		return false
 	}
 	isInterrupted := false
-	read(ctx, h.node.reader, func(v T, err error) bool {
-		isInterrupted = err != nil && h.Err() != nil || !mayServe()
+	read(h.node.reader, func(v T, err error) bool {
+		isInterrupted = err != nil && h.Err() != nil
 		return !isInterrupted && yield(v, err)
 	})
 	return !isInterrupted
 }
 
-// A staleReader passes stale reads to the hosted replica, and so it does with lists and watches that prefer that. It passes all
-// others to the client. The client also completes a read whose replica stops, since the instance goes on.
+// A staleReader passes stale reads to the hosted replica, and all others to the client. The client also completes a
+// read whose replica stops, since the instance goes on.
 type staleReader struct {
 	client protocol.Reader
 	in     *Instance
@@ -108,10 +89,10 @@ func (r staleReader) Jobs(ctx context.Context, prefix string) ([]locktype.JobInf
 func (r staleReader) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[locktype.LockInfo, error] {
 	return func(yield func(locktype.LockInfo, error) bool) {
 		last := after
-		list := func(ctx context.Context, from protocol.Reader, yield func(locktype.LockInfo, error) bool) {
+		list := func(from protocol.Reader, yield func(locktype.LockInfo, error) bool) {
 			from.ListAfter(ctx, prefix, after)(yield)
 		}
-		if streamHosted(ctx, r.in, list, func(l locktype.LockInfo, err error) bool {
+		if streamStale(ctx, r.in, list, func(l locktype.LockInfo, err error) bool {
 			last = l.Name
 			return yield(l, err)
 		}) {
@@ -126,10 +107,10 @@ func (r staleReader) ListAfter(ctx context.Context, prefix, after string) iter.S
 func (r staleReader) Watch(ctx context.Context, prefix string, yield func(locktype.Event, error) bool) {
 	if !shard.IsFast(prefix) { // a replica has no copy of the fast tier
 		started := false
-		watch := func(ctx context.Context, from protocol.Reader, yield func(locktype.Event, error) bool) {
+		watch := func(from protocol.Reader, yield func(locktype.Event, error) bool) {
 			from.Watch(ctx, prefix, yield)
 		}
-		if streamHosted(ctx, r.in, watch, func(e locktype.Event, err error) bool {
+		if streamStale(ctx, r.in, watch, func(e locktype.Event, err error) bool {
 			started = true
 			return yield(e, err)
 		}) {

@@ -38,17 +38,6 @@ func PreferNotable(ctx context.Context) context.Context {
 // NotablePreferred reports whether ctx has the hint of PreferNotable, which lets a watch limit its first snapshot.
 func NotablePreferred(ctx context.Context) bool { return ctx != nil && ctx.Value(notableKey{}) != nil }
 
-type hostedKey struct{}
-
-// PreferHosted returns a context that lets an instance run ListAfter and Watch at the replica in its own process. That saves
-// encoding each lock as JSON, which takes most of the time of a long list.
-func PreferHosted(ctx context.Context) context.Context {
-	return context.WithValue(ctx, hostedKey{}, true)
-}
-
-// HostedPreferred reports whether ctx comes from PreferHosted.
-func HostedPreferred(ctx context.Context) bool { return ctx != nil && ctx.Value(hostedKey{}) != nil }
-
 type oneLockKey struct{}
 
 // PreferOneLock returns a context that lets Watch take its prefix for the whole name of a lock. A watcher of "tenant/1"

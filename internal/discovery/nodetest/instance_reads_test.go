@@ -15,7 +15,6 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/cluster/local"
-	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
@@ -109,11 +108,11 @@ func TestStaleReadsOutliveTheHostedReplica(t *testing.T) {
 	})
 }
 
-// The dashboard reads at the hosted replica. It must see no more and no less than through the client.
-func TestReadsThatPreferTheHostedReplicaAreNotStale(t *testing.T) {
+// A voter reads at its hosted replica. It must see no more and no less than through a link.
+func TestReadsAtTheHostedReplicaAreNotStale(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := testcluster.New(t, testcluster.Discover(3)).Up()
-		in, ctx := d.Voters()[1], protocol.PreferHosted(testenv.Within(t, 5*time.Minute))
+		in, ctx := d.Voters()[1], testenv.Within(t, 5*time.Minute)
 		list := func() (names []string, _ error) {
 			ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 			defer cancel()
