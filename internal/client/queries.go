@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
@@ -73,7 +72,7 @@ func (c *Conn) query(ctx context.Context, q protocol.Query, v any) error {
 		case ok && resp.Err() != nil:
 			return resp.Err()
 		case ok && !resp.ServerFailed:
-			return json.Unmarshal(resp.Body, v)
+			return protocol.UnmarshalResponse(resp.Body, v)
 		}
 		m.Sleep(backoff.DefaultMax, ctx.Done(), linkChanged)
 		switch {
@@ -179,7 +178,7 @@ func (pq *pendingQuery) unregister() {
 // deliverResponse passes a response to its pending query, or drops it if the query was abandoned.
 func (c *Conn) deliverResponse(encoded []byte) error {
 	var resp protocol.Response
-	if err := json.Unmarshal(encoded, &resp); err != nil {
+	if err := protocol.UnmarshalResponse(encoded, &resp); err != nil {
 		return fmt.Errorf("%w: %.256v", protocol.ErrMalformed, err)
 	}
 	if !resp.ServerFailed {
@@ -338,7 +337,7 @@ func readResponses[T any](ctx context.Context, pq *pendingQuery, handle func(T) 
 			return err
 		}
 		var v T
-		if err := json.Unmarshal(resp.Body, &v); err != nil {
+		if err := protocol.UnmarshalResponse(resp.Body, &v); err != nil {
 			return err
 		}
 		if !handle(v) {

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 
@@ -111,7 +110,7 @@ func (cc *clientConn) runQuery(ctx context.Context, q protocol.Query) protocol.R
 		resp.ServerFailed = !resp.Unsupported
 		return resp
 	}
-	resp.Body, err = json.Marshal(v)
+	resp.Body, err = protocol.MarshalBody(v)
 	resp.ServerFailed = err != nil
 	return resp
 }
@@ -251,7 +250,7 @@ func (rs *responseStream) send(v any) (ok bool) {
 		return false
 	}
 	rs.conn.sendResponse(rs.ctx, protocol.StreamedResponses, func() protocol.Response {
-		body, err := json.Marshal(v)
+		body, err := protocol.MarshalBody(v)
 		ok = err == nil
 		return protocol.Response{Number: rs.query.Number, ServerFailed: !ok, Body: body}
 	})
