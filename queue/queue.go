@@ -167,10 +167,15 @@ func (q *Queue) Delayed() bool { return q.delays != nil }
 func (q *Queue) Empty() bool { return !q.InUse() && !q.Delayed() }
 
 // Holders yields the holders in the order in which they were granted.
-func (q *Queue) Holders() iter.Seq[*Claim] { return q.holders.all }
+func (q *Queue) Holders() iter.Seq[*Claim] {
+	// With the method value q.holders.all, the body of each loop and its variables would escape to the heap.
+	return func(yield func(*Claim) bool) { q.holders.all(yield) }
+}
 
 // Waiters yields the waiters, the next one first.
-func (q *Queue) Waiters() iter.Seq[*Claim] { return q.waiters.all }
+func (q *Queue) Waiters() iter.Seq[*Claim] {
+	return func(yield func(*Claim) bool) { q.waiters.all(yield) } // no method value: see Holders
+}
 
 // Holding returns the number of holders.
 func (q *Queue) Holding() int { return q.holders.n }

@@ -62,22 +62,16 @@ func (ls *State) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[
 	}
 }
 
-// describeChunk describes the given names that are in use, in name order.
+// describeChunk describes the given names that are in use. The names must be sorted, and so is the result.
 func (ls *State) describeChunk(names []string) []locktype.LockInfo {
-	infos := make([]locktype.LockInfo, 0, len(names))
+	var infos []locktype.LockInfo
 	for _, g := range ls.Groups {
-		g.Machine.View(func(state lockfsm.View) {
-			for _, name := range names {
-				if ls.GroupOf(name) != g {
-					continue
-				}
-				if lock := state.Queue(name); lock != nil {
-					infos = append(infos, g.describeLock(state, lock))
-				}
-			}
-		})
+		own := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return ls.GroupOf(name) != g })
+		g.Machine.View(func(state lockfsm.View) { infos = g.appendLocks(infos, state, own) })
 	}
-	slices.SortFunc(infos, func(a, b locktype.LockInfo) int { return strings.Compare(a.Name, b.Name) })
+	if len(ls.Groups) > 1 {
+		slices.SortFunc(infos, func(a, b locktype.LockInfo) int { return strings.Compare(a.Name, b.Name) })
+	}
 	return infos
 }
 

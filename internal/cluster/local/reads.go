@@ -108,6 +108,15 @@ func (ls *State) Jobs(ctx context.Context, prefix string) ([]locktype.JobInfo, e
 	return infos, nil
 }
 
+// appendLocks appends the result of describeLock for each of the names that is in use.
+func (g *Group) appendLocks(infos []locktype.LockInfo, state lockfsm.View, names []string) []locktype.LockInfo {
+	infos = slices.Grow(infos, len(names))
+	for _, lock := range state.Queues(names) {
+		infos = append(infos, g.describeLock(state, lock))
+	}
+	return infos
+}
+
 // describeLock describes a lock, held or not, with deadlines according to this replica's clock. The caller must hold
 // the state machine's mutex, and must not hold g.local.Mu.
 func (g *Group) describeLock(state lockfsm.View, lock *queue.Queue) locktype.LockInfo {

@@ -162,15 +162,13 @@ func (w *watcher) sendSnapshotPage(r *groupCursor) bool {
 	var unread changeRange
 	r.g.Machine.View(func(state lockfsm.View) { // View holds the state machine's lock
 		unread = r.g.changes.takeUnread(r.subscription) // no entry is applied meanwhile
-		names := state.Names
+		namesOn := state.Names
 		if w.notable {
-			names = state.NotableNames
+			namesOn = state.NotableNames
 		}
-		for _, name := range names(r.page) {
-			if w.filter.matches(name) {
-				locks = append(locks, r.g.describeLock(state, state.Queue(name)))
-			}
-		}
+		names := slices.DeleteFunc(namesOn(r.page), func(name string) bool { return !w.filter.matches(name) })
+		slices.Sort(names)
+		locks = r.g.appendLocks(nil, state, names)
 	})
 	if r.page > 0 { // the consumer needs no change from before the first page, so it cannot miss one
 		if ok, intact := w.catchUp(r, unread); !ok || !intact {
@@ -180,7 +178,6 @@ func (w *watcher) sendSnapshotPage(r *groupCursor) bool {
 	if r.page++; r.page == lockfsm.Pages {
 		w.synced++
 	}
-	slices.SortFunc(locks, func(a, b locktype.LockInfo) int { return strings.Compare(a.Name, b.Name) })
 	for part := range protocol.Chunks(locks) {
 		if !w.yield(locktype.Event{Kind: locktype.EventSnapshot, Locks: part}, nil) {
 			return false

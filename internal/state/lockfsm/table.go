@@ -3,6 +3,7 @@ package lockfsm
 import (
 	"hash/crc32"
 	"maps"
+	"runtime"
 	"slices"
 	"strings"
 	"unsafe"
@@ -376,6 +377,45 @@ func (t *table) queue(name string) *queue.Queue {
 	return new(recordView).asQueue(t, t.pages[pos.page], pos.recordSlot)
 }
 
+// queuesOf returns the queues of the names that are in use, for a caller that is about to read them. Each step is a loop of
+// its own, so that the processor overlaps the cache misses: see prefetch.
+func (t *table) queuesOf(names []string) []*queue.Queue {
+	var sum byte
+	for _, name := range names {
+		sum += firstByte(name)
+	}
+	queues := make([]*queue.Queue, 0, len(names))
+	for _, name := range names {
+		if q := t.queue(name); q != nil {
+			queues = append(queues, q)
+		}
+	}
+	for _, q := range queues {
+		sum += byte(q.Holding()) + byte(len(q.Delays())) // a queue spans two cache lines
+	}
+	for _, q := range queues {
+		for c := range q.Holders() {
+			sum += byte(c.Seq) + byte(len(c.Value))
+			break
+		}
+	}
+	for _, q := range queues {
+		for c := range q.Holders() {
+			sum += firstByte(c.Value)
+			break
+		}
+	}
+	runtime.KeepAlive(sum) // readers run concurrently, so they cannot write prefetchSink
+	return queues
+}
+
+func firstByte(s string) byte {
+	if s == "" {
+		return 0
+	}
+	return s[0]
+}
+
 // claim returns the claim of a live session with the given number, or nil. The result is read-only.
 func (t *table) claim(id sessions.ID, name string, seq uint64) *queue.Claim {
 	sessionIdx := t.byID[id] // not sessionIndex, which writes its cache: readers may run concurrently
@@ -396,7 +436,7 @@ func (t *table) names(i int) []string {
 	if p.empty() {
 		return nil
 	}
-	names := slices.Collect(maps.Keys(p.queues))
+	names := slices.AppendSeq(make([]string, 0, len(p.queues)+p.live), maps.Keys(p.queues))
 	for slot := range p.records {
 		if x := &p.records[slot]; x.session != 0 {
 			names = append(names, p.name(x))

@@ -52,6 +52,9 @@ func (v View) Waiting() (n int) {
 // exclusive lock as a compact record instead of a queue. For such a lock, Queue builds a temporary queue.
 func (v View) Queue(name string) *queue.Queue { return v.f.table.queue(name) }
 
+// Queues returns the result of Queue for each of the names that is in use. It is faster than one call for each.
+func (v View) Queues(names []string) []*queue.Queue { return v.f.table.queuesOf(names) }
+
 // InUse reports whether Queue would return a queue.
 func (v View) InUse(name string) bool {
 	pos := v.f.table.seek(Hash(name), name)
