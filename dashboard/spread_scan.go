@@ -17,7 +17,7 @@ import (
 //
 //   - The elections page lists in name order, and so usually passes a spread before its keys. Otherwise it calls findSpreads.
 //   - The overview's survey is itself a scan, but has no order. It begins with describeKnownSpreads, and scans again only if
-//     it has met other members.
+//     it has met other members: those that have just joined, or that run a release that publishes no states.
 
 // A spreadScan is the result of a search for spreads. It is shared between requests, and never changed.
 type spreadScan struct {
@@ -51,20 +51,19 @@ func (h *handler) findSpreads(ctx context.Context, page pageKey) spreadIndex {
 	return index
 }
 
-// describeKnownSpreads returns the present members of the spreads that the last scan found. Without that, every survey in a
-// rolling update would scan twice.
+// describeKnownSpreads returns the present members of the spreads that listSpreads finds.
 func (h *handler) describeKnownSpreads(ctx context.Context) spreadIndex {
+	// After an error, the scan finds the other spreads, or reports the error.
+	known, _ := h.listSpreads(ctx)
+	prefixes := slices.Collect(maps.Keys(known))
+	locks := make([]quorumlock.LockInfo, len(prefixes))
+	_ = forEachConcurrently(ctx, len(prefixes), func(ctx context.Context, i int) (err error) {
+		locks[i], err = h.node.Describe(ctx, prefixes[i]+spread.LockSuffix)
+		return err
+	})
 	index := make(spreadIndex)
-	last := h.lastSpreadScan.Load()
-	if last == nil {
-		return index
-	}
-	for _, prefix := range slices.Compact(slices.Sorted(maps.Values(last.index))) {
-		info, err := h.node.Describe(ctx, prefix+spread.LockSuffix)
-		if err != nil {
-			break // the scan finds the others, or reports the error
-		}
-		index.add(&info)
+	for i := range locks {
+		index.add(&locks[i])
 	}
 	return index
 }

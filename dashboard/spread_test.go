@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
 	"github.com/quorumlock/quorumlock/internal/spread"
+	"github.com/quorumlock/quorumlock/internal/work"
 	lockqueue "github.com/quorumlock/quorumlock/queue"
 )
 
@@ -144,6 +145,16 @@ func TestOverviewFollowsNewMembers(t *testing.T) {
 			require.Empty(t, overview.Elections)
 			require.Equal(t, i+1, overview.Spreads[0].Spread.Held)
 		}
+	})
+}
+
+// The first survey would otherwise take the keys for singletons, and have to read them all again.
+func TestFirstSurveyKnowsTheSpreadsThatPublishStates(t *testing.T) {
+	withReplicas(t, 1, func(t *testing.T, nodes []*quorumlock.Node) {
+		member := join(t, nodes[0], "t/", established(1), "a")
+		take(t, nodes[0], work.OfSpread.Lock("t/"), quorumlock.Shared())
+		take(t, nodes[0], work.OfSpread.Lock("ended/"), quorumlock.Shared())
+		require.Equal(t, spreadIndex{member.ID(): "t/"}, newHandler(nodes[0], Options{}).describeKnownSpreads(ctxOf(t)))
 	})
 }
 

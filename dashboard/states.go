@@ -85,25 +85,33 @@ func (h *handler) readStatesOf(ctx context.Context, name string) (*electionState
 
 // readSpreads returns states that have only the spreads with the wanted prefixes.
 func (h *handler) readSpreads(ctx context.Context, isWanted func(prefix string) bool) (*electionStates, error) {
-	takesQuestions := make(map[string]bool)
-	if last := h.lastSpreadScan.Load(); last != nil {
-		for _, prefix := range last.index {
-			takesQuestions[prefix] = false
-		}
-	}
-	if err := h.scanKind(ctx, work.OfSpread, "" /* prefix */, func(prefix string, _ *quorumlock.LockInfo) { takesQuestions[prefix] = true }); err != nil {
+	takesQuestions, err := h.listSpreads(ctx)
+	if err != nil {
 		return nil, err
 	}
 	prefixes := slices.DeleteFunc(slices.Sorted(maps.Keys(takesQuestions)), func(prefix string) bool { return !isWanted(prefix) })
 	slices.Reverse(prefixes)
 	spreads := make([]knownSpread, len(prefixes))
-	err := forEachConcurrently(ctx, len(prefixes), func(ctx context.Context, i int) error {
+	err = forEachConcurrently(ctx, len(prefixes), func(ctx context.Context, i int) error {
 		lock, err := h.node.Describe(ctx, prefixes[i]+spread.LockSuffix)
 		spreads[i] = knownSpread{toAPISpread(&lock), takesQuestions[prefixes[i]]}
 		return err
 	})
 	spreads = slices.DeleteFunc(spreads, func(s knownSpread) bool { return s.Spread == nil })
 	return &electionStates{byName: make(map[string][]publishedState), spreads: spreads, stale: usesStaleReads(ctx)}, err
+}
+
+// listSpreads returns the prefixes of the spreads that it can find without reading their keys: those whose members
+// publish states, and those of the last scan.
+func (h *handler) listSpreads(ctx context.Context) (takesQuestions map[string]bool, err error) {
+	takesQuestions = make(map[string]bool)
+	if last := h.lastSpreadScan.Load(); last != nil {
+		for _, prefix := range last.index {
+			takesQuestions[prefix] = false
+		}
+	}
+	err = h.scanKind(ctx, work.OfSpread, "" /* prefix */, func(prefix string, _ *quorumlock.LockInfo) { takesQuestions[prefix] = true })
+	return takesQuestions, err
 }
 
 // scanKind visits the locks of package work for the names with a prefix.
