@@ -8,7 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/locktype"
 )
 
-// An instance runs a list or a watch directly on its hosted replica while its link leads there. JSON would take nine tenths
+// An instance runs a list or a watch directly on its hosted replica while its link leads there. Encoding would take most
 // of the time. docs/design/clients.md says why the results are those of a query.
 
 // HostedState returns the strict tier of the replica in this process, or nil unless that replica has the given ID and serves

@@ -215,8 +215,8 @@ func (c *Conn) listAfter(ctx context.Context, prefix, after string, hosted Hoste
 			if r := c.startHostedRead(ctx, hosted); r != nil {
 				return readHosted(r, r.state.ListAfter(r.ctx, prefix, last), take)
 			}
-			q := protocol.Query{Kind: protocol.QueryLocks, Prefix: prefix, After: last}
-			return streamOnce(ctx, c, q, func(locks []locktype.LockInfo) bool {
+			q := protocol.Query{Kind: protocol.QueryLocks, Prefix: prefix, After: last, Packing: protocol.Packing}
+			return streamOnce(ctx, c, q, func(locks protocol.PackedLocks) bool {
 				for _, l := range locks {
 					if !take(l) {
 						return false
@@ -252,11 +252,17 @@ func (c *Conn) watch(ctx context.Context, prefix string, yield func(locktype.Eve
 		if r := c.startHostedRead(ctx, hosted); r != nil {
 			return readHosted(r, func(yield func(locktype.Event, error) bool) { r.state.Watch(r.ctx, prefix, yield) }, take)
 		}
-		q := protocol.Query{Kind: protocol.QueryWatch, Prefix: prefix, Notable: protocol.NotablePreferred(ctx), OneLock: protocol.OneLockPreferred(ctx)}
+		q := protocol.Query{
+			Kind: protocol.QueryWatch, Prefix: prefix, Packing: protocol.Packing,
+			Notable: protocol.NotablePreferred(ctx), OneLock: protocol.OneLockPreferred(ctx),
+		}
 		return streamOnce(ctx, c, q, func(events []protocol.SentEvent) bool {
 			for _, e := range events {
 				if e.Cause != 0 { // an error travels as a numeric code and a note, so rebuild it
 					e.Event.Cause = machine.EffectError(&lockfsm.Effect{Cause: e.Cause, Note: e.Note})
+				}
+				if e.Packed != nil {
+					e.Locks = e.Packed
 				}
 				if !take(e.Event) {
 					return false

@@ -41,6 +41,7 @@ type Query struct {
 	Notable bool          `json:"Notable,omitzero"` // the hint of PreferNotable
 	OneLock bool          `json:"OneLock,omitzero"` // the hint of PreferOneLock
 	OneJob  bool          `json:"OneJob,omitzero"`  // the hint of PreferOneJob
+	Packing int           `json:"Packing,omitzero"` // the version of PackedLocks that the client reads, or 0
 	Service *ServiceQuery `json:"Hosted,omitempty"` // a call of the lock service, the HTTP and gRPC API for other languages
 
 	// Holder limits the response to a QueryLock to one hold. A server of revision 0 lists all holders.
@@ -70,14 +71,14 @@ func (q Query) TruncateStrings() Query {
 // Query kinds. Each comment lists the fields of Query that the kind uses, and its result.
 const (
 	QueryLock     = "lock"  // Name: the state of one lock
-	QueryLocks    = "locks" // Prefix, After: pages of locks, ending with an empty page
+	QueryLocks    = "locks" // Prefix, After, Packing: pages of locks, ending with an empty page
 	QuerySessions = "sessions"
 	QueryClients  = "clients"
 	QueryMembers  = "members"
 	QueryJobs     = "jobs"   // Prefix, OneJob: the matching jobs
 	QueryTick     = "tick"   // Name: a job's last tick (scheduled run), from the replica's local state
 	QueryQuorum   = "quorum" // Group: succeeds if a quorum responds
-	QueryWatch    = "watch"  // Prefix, Notable, OneLock: a stream of events
+	QueryWatch    = "watch"  // Prefix, Notable, OneLock, Packing: a stream of events
 	QueryAck      = "more"   // Number: acknowledges one response of a streaming query
 	QueryCancel   = "end"    // Number: cancels a streaming query
 	QueryService  = "hosted" // Service: a lock-service request that a replica forwards to the owner of a slot (a shard of the in-memory fast tier)
@@ -108,6 +109,8 @@ type SentEvent struct {
 	locktype.Event
 	Cause lockfsm.Cause `json:"Cause,omitempty"` // code of the error in Event.Cause
 	Note  string        `json:"Note,omitempty"`  // detail text of that error
+
+	Packed PackedLocks `json:"Packed,omitzero"` // in place of Event.Locks
 }
 
 // A ServiceQuery is a request of a lock-service session for a lock in a slot. The replica that received the call

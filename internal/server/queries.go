@@ -273,7 +273,11 @@ func (rs *responseStream) streamLocks() {
 	}()
 	sendWithoutSem := func(locks []locktype.LockInfo) bool {
 		lists.Release(1)
-		held = rs.send(locks) && lists.Acquire(rs.ctx, 1) == nil
+		var body any = locks
+		if rs.query.Packing == protocol.Packing {
+			body = protocol.PackedLocks(locks)
+		}
+		held = rs.send(body) && lists.Acquire(rs.ctx, 1) == nil
 		return held
 	}
 	sendChunks := func(locks []locktype.LockInfo) bool {
@@ -327,6 +331,9 @@ func (rs *responseStream) streamEvents() {
 		}
 		wireEvent := protocol.SentEvent{Event: e}
 		wireEvent.Cause, wireEvent.Note = machine.CauseForError(e.Cause) // e.Cause is an error, which is sent as a code and a text
+		if rs.query.Packing == protocol.Packing {
+			wireEvent.Locks, wireEvent.Packed = nil, e.Locks
+		}
 		events = append(events, wireEvent)
 		count, bytes = count+1+len(e.Locks), bytes+protocol.EventSize(&e)
 		return count < protocol.StreamBatch && bytes < protocol.ChunkSize || flush()
