@@ -111,11 +111,15 @@ func TestHostedListShowsTheEndOfAnAbandonedCall(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			outcome := simtest.InBackground(func() (*quorumlock.Hold, error) { return reader.Acquire(ctx, name) })
 			simtest.AwaitWaiters(t, reader.Node, name, 1)
+			// The withdrawal waits behind this call, so a read could overtake it.
+			earlier := simtest.InBackground(func() (*quorumlock.Hold, error) { return reader.Acquire(t.Context(), "b/"+name) })
+			time.Sleep(time.Millisecond)
 			cancel()
 			<-outcome
 			locks, err := simtest.ListOf(reader.Node, testenv.Within(t, time.Minute), name)
 			require.NoError(t, err)
 			require.Empty(t, locks[0].Waiters, name)
+			<-earlier
 		}
 	})
 }
@@ -135,6 +139,7 @@ func TestReadsOutliveTheHostedReplica(t *testing.T) {
 				leader.Remove(ctx, removed)
 				testenv.Eventually(t, "the instance has another replica", func() bool { return reader.ID() != 0 && reader.ID() != removed })
 				c.AwaitHealthy(time.Minute)
+				awaitOwnLink(t, reader.Node)
 				held = append(held, leader.Hold("a/last").Name())
 			}
 		}
