@@ -2,9 +2,10 @@ package main
 
 import (
 	"context"
-	_ "embed"
+	"embed"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,10 +17,10 @@ type baseline struct {
 	lean    string // see built.lean
 }
 
-// spreadCostSource has orders that the benchmark lacks up to release d59d7776.
+// addedSources have orders that the benchmark lacks up to release d59d7776.
 //
-//go:embed spread_cost_process.go
-var spreadCostSource []byte
+//go:embed spread_cost_process.go reads_process.go
+var addedSources embed.FS
 
 // findBaseline returns the baseline that the flag names. It builds a git revision in dir.
 func findBaseline(ctx context.Context, value, dir string) (*baseline, error) {
@@ -54,7 +55,7 @@ func buildRevision(ctx context.Context, repository, commit, tree string) (*basel
 	if _, err := output(ctx, tree, "tar", "-xf", archive); err != nil {
 		return nil, err
 	}
-	if err := os.WriteFile(filepath.Join(tree, "bench", "spread_cost_process.go"), spreadCostSource, 0o600); err != nil {
+	if err := addSources(filepath.Join(tree, "bench")); err != nil {
 		return nil, err
 	}
 	built := &baseline{program: filepath.Join(tree, "full"), lean: filepath.Join(tree, "lean")}
@@ -63,6 +64,20 @@ func buildRevision(ctx context.Context, repository, commit, tree string) (*basel
 	}
 	_, err := output(ctx, tree, "go", "build", "-tags=lean", "-o", built.lean, "./bench")
 	return built, err
+}
+
+// addSources writes addedSources to a directory, over any files of the same names.
+func addSources(dir string) error {
+	return fs.WalkDir(addedSources, ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		source, err := addedSources.ReadFile(name)
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(filepath.Join(dir, name), source, 0o600)
+	})
 }
 
 // checkAnswers rejects a program that is not this benchmark, before a long run depends on it.

@@ -55,7 +55,7 @@ var jobs = []job{
 	{contendedJob, (*bench).contended, true, "hand-offs of one lock among 64 waiters"},
 	{lingerJob, (*bench).linger, true, "pairs per second with Linger, when no name moves between processes"},
 	{groupsJob, (*bench).groups, false, "throughput and idle cost of 1 to 64 Raft groups"},
-	{listingJob, (*bench).listing, false, "time to read all locks page by page"},
+	{listingJob, (*bench).listing, false, "time to read all locks: page by page on a replica, and at once on an instance and from a client"},
 	{processesJob, (*bench).processes, false, "cost of an idle replica and of a lock; failover after the leader or a holder is killed"},
 	{slotsJob, (*bench).slots, false, "idle cost and memory of the fast tier; the pause when a slot's owner shuts down"},
 	{instancesJob, (*bench).instances, false, "callers in five processes with Discover, with Peers, and with one Redis; hand-offs among them; the cost of an idle instance"},

@@ -11,6 +11,7 @@ var headlineJobs = map[string]headlineJob{
 	pairsJob:      (*bench).pairsHeadlines,
 	latencyJob:    (*bench).latencyHeadlines,
 	contendedJob:  (*bench).contendedHeadlines,
+	listingJob:    (*bench).readHeadlines,
 	instancesJob:  (*bench).instanceHeadlines,
 	serviceJob:    (*bench).clientHeadlines,
 	mixJob:        (*bench).clientHeadlines,

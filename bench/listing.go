@@ -15,7 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/remote"
 )
 
-// listingJob measures what it costs to read all locks page by page.
+// listingJob measures what it costs to read all locks: page by page on a replica, and at once with Discover.
 const listingJob = "listing"
 
 // pageLen is the length of a page of the lock service, and so of all pages here.
@@ -38,6 +38,12 @@ func (b *bench) listing(ctx context.Context) {
 	if !b.has(quorumlockName) {
 		return
 	}
+	b.timePaging(ctx)
+	b.timeReads(ctx)
+}
+
+// timePaging notes a row for each size and each way to page.
+func (b *bench) timePaging(ctx context.Context) {
 	c, err := b.launch(ctx, quorumlockName, listingJob, order{})
 	if err != nil {
 		b.miss(listingJob, quorumlockName, err)

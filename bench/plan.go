@@ -19,6 +19,7 @@ type plan struct {
 	lone         time.Duration // with one caller, or one name
 	floor        time.Duration
 	listed       []int         // locks to be listed, in growing order
+	readKeys     int           // of a spread, to be read on an instance and from a client
 	share        int           // locks that one replica of five processes holds
 	fast         int           // the same, of the fast tier
 	leave        time.Duration // how long the others work while an owner of slots shuts down
@@ -84,6 +85,7 @@ func fullPlan() plan {
 		router:          fullRouterPlan(),
 		cron:            cronPlan{pods: []int{3, 30}, period: 12 * time.Second, periods: 8},
 		listed:          []int{20_000, 200_000, wantLocks},
+		readKeys:        wantReadKeys,
 		instanceCallers: []int{replicas, fewInstanceCallers, goalCallers}, extraInstanceRounds: 8,
 		instanceWaiters: []int{replicas, fewInstanceCallers},
 		baselineRounds:  41, baselineTurn: 240 * time.Millisecond,
@@ -110,6 +112,7 @@ func shortPlan() plan {
 		router:          shortRouterPlan(),
 		cron:            cronPlan{pods: []int{3, 8}, period: 3 * time.Second, periods: 2},
 		listed:          []int{2000, 20_000},
+		readKeys:        5000,
 		instanceCallers: []int{fewInstanceCallers, goalCallers},
 		instanceWaiters: []int{fewInstanceCallers},
 		baselineRounds:  7, baselineTurn: 150 * time.Millisecond,

@@ -188,7 +188,8 @@ func TestScaleSmoke(t *testing.T) {
 	t.Parallel()
 	var parts sync.WaitGroup
 	for name, part := range map[string]func(*testing.T){"load": loadSmoke, "hold": holdSmoke, "instances": instancesSmoke, "spread": spreadSmoke,
-		"spread cost": spreadCostSmoke, "spread load": spreadLoadSmoke, "router": routerSmoke, "cron": cronSmoke, "baseline": baselineSmoke} {
+		"spread cost": spreadCostSmoke, "spread load": spreadLoadSmoke, "router": routerSmoke, "cron": cronSmoke, "baseline": baselineSmoke,
+		"listing": listingSmoke} {
 		parts.Go(func() { t.Run(name, part) })
 	}
 	parts.Wait()
