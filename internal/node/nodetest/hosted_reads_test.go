@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -111,15 +112,18 @@ func TestHostedListShowsTheEndOfAnAbandonedCall(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			outcome := simtest.InBackground(func() (*quorumlock.Hold, error) { return reader.Acquire(ctx, name) })
 			simtest.AwaitWaiters(t, reader.Node, name, 1)
-			// The withdrawal waits behind this call, so a read could overtake it.
-			earlier := simtest.InBackground(func() (*quorumlock.Hold, error) { return reader.Acquire(t.Context(), "b/"+name) })
-			time.Sleep(time.Millisecond)
+			// These calls fill the window of batches. The withdrawal waits behind them, so a read could overtake it.
+			var earlier sync.WaitGroup
+			for i := range 32 {
+				earlier.Go(func() { reader.Hold(fmt.Sprint("b/", name, i)) })
+				synctest.Wait()
+			}
 			cancel()
 			<-outcome
 			locks, err := simtest.ListOf(reader.Node, testenv.Within(t, time.Minute), name)
 			require.NoError(t, err)
 			require.Empty(t, locks[0].Waiters, name)
-			<-earlier
+			earlier.Wait()
 		}
 	})
 }
