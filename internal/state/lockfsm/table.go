@@ -3,7 +3,6 @@ package lockfsm
 import (
 	"hash/crc32"
 	"maps"
-	"runtime"
 	"slices"
 	"strings"
 	"unsafe"
@@ -405,9 +404,15 @@ func (t *table) queuesOf(names []string) []*queue.Queue {
 			break
 		}
 	}
-	runtime.KeepAlive(sum) // readers run concurrently, so they cannot write prefetchSink
+	keepLoads(sum)
 	return queues
 }
+
+// keepLoads keeps the compiler from removing the loads of its argument. Readers run concurrently, so they cannot write
+// prefetchSink.
+//
+//go:noinline
+func keepLoads(byte) {}
 
 func firstByte(s string) byte {
 	if s == "" {
