@@ -107,7 +107,7 @@ var mayImport = map[string][]string{
 	"remote/regions":         {".", "remote", "fencing"},
 	"locktest":               {"internal/door", ".", "sessions", "fencing", "internal/link", "internal/testing/lab", "internal/testing/probe", "internal/testing/simnet"},
 	"examples/...":           {".", "app", "metrics", "election", "election/router", "locktest", "dashboard", "remote", "sessions", "fencing", "fencing/...", "internal/testing/crew", "internal/testing/ports"},
-	"bench":                  {".", "app", "election", "election/router", "remote", "fencing", "internal/discovery/dir", "internal/pkg/shard", "internal/testing/lab", "internal/testing/probe", "internal/testing/ports", "internal/testing/subprocess"},
+	"bench":                  {".", "app", "dashboard", "dashboard/api", "election", "election/router", "remote", "fencing", "internal/discovery/dir", "internal/pkg/shard", "internal/testing/lab", "internal/testing/probe", "internal/testing/ports", "internal/testing/subprocess"},
 
 	// Test support. A package that is not named has only tests, or imports nothing of this module.
 	"internal/testing/...":         {},
