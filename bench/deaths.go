@@ -11,6 +11,8 @@ const (
 	leaderDeathJob = "leader-death"
 	holderDeathJob = "holder-death"
 
+	leaderDeathPlace = "default options"
+
 	// deathTTL is the TTL of the sessions whose processes are killed: the shortest
 	// that goes with the default election timeout. With the default TTL of 10 s the
 	// next grant comes twice as late.
@@ -22,25 +24,49 @@ const (
 func (b *bench) leaderDeaths(ctx context.Context, c *cluster) error {
 	var times []time.Duration
 	for i := range b.plan.deaths {
-		leader, others, err := c.roles(ctx)
-		if err != nil {
-			return err
-		}
-		asker := c.child[others[rand.IntN(len(others))]]
-		began, reap := c.kill(leader)
-		_, err = asker.ask(ctx, order{Do: "acquire", Name: lockName(leaderDeathJob, i)})
-		took := time.Since(began)
-		reap()
+		took, err := c.killLeader(ctx, i)
 		if err != nil {
 			return err
 		}
 		times = append(times, took)
-		if err := c.restart(ctx, leader); err != nil {
-			return err
-		}
 	}
-	b.noteDeaths(leaderDeathJob, "default options", times)
+	b.noteDeaths(leaderDeathJob, leaderDeathPlace, times)
 	return nil
+}
+
+// killLeader returns the time from the i-th death of a leader until the next grant. It then restarts that replica.
+func (c *cluster) killLeader(ctx context.Context, i int) (time.Duration, error) {
+	leader, others, err := c.roles(ctx)
+	if err != nil {
+		return 0, err
+	}
+	asker := c.child[others[rand.IntN(len(others))]]
+	began, reap := c.kill(leader)
+	_, err = asker.ask(ctx, order{Do: "acquire", Name: lockName(leaderDeathJob, i)})
+	took := time.Since(began)
+	reap()
+	if err != nil {
+		return 0, err
+	}
+	return took, c.restart(ctx, leader)
+}
+
+func (b *bench) leaderDeathHeadlines(ctx context.Context) (turns []headline, end func(), err error) {
+	c, err := b.startCluster(ctx, processesJob, nil)
+	if err != nil {
+		return nil, func() {}, err
+	}
+	deaths := 0
+	return []headline{{
+		name: "leader_death", what: "the next grant after the leader is killed",
+		row: row{Job: leaderDeathJob, Where: leaderDeathPlace}, values: []comparedValue{{name: "median_ms", goal: most(0.1)}},
+		rounds: 15,
+		turn: func(ctx context.Context) (map[string]float64, error) {
+			deaths++
+			took, err := c.killLeader(ctx, deaths)
+			return map[string]float64{"median_ms": ms(took)}, err
+		},
+	}}, c.end, nil
 }
 
 // holderDeaths kills processes that hold a lock and do not lead, two at a time,

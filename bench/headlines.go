@@ -12,6 +12,7 @@ var headlineJobs = map[string]headlineJob{
 	latencyJob:    (*bench).latencyHeadlines,
 	contendedJob:  (*bench).contendedHeadlines,
 	listingJob:    (*bench).readHeadlines,
+	processesJob:  (*bench).leaderDeathHeadlines,
 	instancesJob:  (*bench).instanceHeadlines,
 	serviceJob:    (*bench).clientHeadlines,
 	mixJob:        (*bench).clientHeadlines,

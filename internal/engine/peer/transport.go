@@ -65,6 +65,8 @@ type Config struct {
 	// OnDisconnect, if set, is called when all connections with a replica are closed on purpose. Messages from that
 	// replica may still be awaiting delivery. It must not block.
 	OnDisconnect func(replica uint64)
+	// OnHangUp, if set, is called when the last connection for messages with a replica has ended. It must not block.
+	OnHangUp func(replica uint64)
 	// OnHandshake, if set, is called with the identity of each peer whose hello is accepted. It must not block.
 	OnHandshake func(Identity)
 	// HandleQuery, if set, responds to a discovery request from a process that is looking for a cluster. It may block
@@ -104,6 +106,7 @@ type Transport struct {
 	workers            sync.WaitGroup
 	handshakeSem       chan struct{} // one permit per inbound handshake, including those that were closed but have not returned
 	failures           *failureTracker
+	hangUps            hangUpWatch
 	shared             atomic.Pointer[sharedListener] // receives the connections of replicas; see Share
 	refusedDialer      atomic.Pointer[refusedDialer]  // the latest, or nil
 	otherCredentialsAt atomic.Pointer[time.Time]      // see MetOtherCredentials
@@ -141,6 +144,7 @@ func New(cfg Config) *Transport {
 		timeOrigin:   time.Now().Add(-time.Hour),
 		levels:       make(map[uint64]byte),
 		failures:     newFailureTracker(),
+		hangUps:      hangUpWatch{onHangUp: cfg.OnHangUp, open: make(map[uint64]int)},
 
 		endpoints:    make(map[string]*endpoint),
 		idleTimeouts: make(map[uint64]*raft.Timeout),
@@ -374,6 +378,12 @@ func (t *Transport) receiveLoop(c *Conn) error {
 	t.mu.Unlock()
 	in := bufio.NewReaderSize(c.reader(), readBuffer)
 	var buf []byte
+	carriesMessages := false // only the first frame tells a Stream or a mere handshake apart
+	defer func() {
+		if carriesMessages {
+			t.hangUps.ended(c.replica)
+		}
+	}()
 	for {
 		kind, payload, err := c.receive(in, t.payloadLimit, &buf)
 		if err != nil {
@@ -393,6 +403,10 @@ func (t *Transport) receiveLoop(c *Conn) error {
 		}
 		if kind == kindStream {
 			return t.serveStream(c, in)
+		}
+		if !carriesMessages {
+			carriesMessages = true
+			t.hangUps.opened(c.replica)
 		}
 		if err := t.cfg.Receive(c.replica, kind, payload); err != nil {
 			return err

@@ -97,7 +97,7 @@ func testReplicaIgnoresUnknownFrames(t *testing.T) {
 	c.openAll()
 	c.propose(1, "met")
 	conn := c.frames(2, 1)
-	for kind := kindCompactBatch + 1; kind != 0; kind++ {
+	for kind := kindLossNotice + 1; kind != 0; kind++ {
 		require.NoError(t, conn.Send(kind, nil))
 		require.NoError(t, conn.Send(kind, make([]byte, 1000)))
 	}

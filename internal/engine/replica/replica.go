@@ -42,9 +42,10 @@ type Replica struct {
 	// timeouts holds the adaptive timeouts for a round of handshakes and for reading which replicas were removed.
 	timeouts struct{ handshake, readRemovals raft.Timeout }
 
-	forwarder *forwarder     // sends proposals to the leader, and tracks them until they are applied
-	delays    delayTracker   // the latencies that the replicas report
-	catchUp   catchUpCounter // the work of the state machines
+	forwarder  *forwarder     // sends proposals to the leader, and tracks them until they are applied
+	succession succession     // replaces a killed leader
+	delays     delayTracker   // the latencies that the replicas report
+	catchUp    catchUpCounter // the work of the state machines
 
 	slackFunc func(wakeups int) time.Duration // Config.SchedulingSlack: extra time for timeouts under CPU starvation
 
@@ -124,6 +125,7 @@ func newReplica(cfg Config, dir *datadir.Dir, machines []raft.StateMachine, ev r
 	r.bootstrap = bootstrap{mu: &r.mu, self: &r.self, others: r.otherInitialMembers,
 		wait:       peer.AnnounceTime(cfg.ElectionTimeout), // every running peer dials this replica within that time
 		sameConfig: make(map[uint64]bool), conflicts: make(map[uint64]bootstrapConflict), changed: make(chan struct{}, 1)}
+	r.succession = succession{r: r, notices: make(map[uint64]map[uint64]lossNotice)}
 	r.onClose = cfg.OnClose
 	if cfg.Deployment == raft.WithDiscover {
 		r.guard = &diskGuard{r: r, stopped: make(chan struct{})}
