@@ -176,9 +176,13 @@ func (d deployment) ask(ctx context.Context, where string, o order) (map[string]
 }
 
 func (b *bench) idleHeadline(d deployment, where string) headline {
+	cpu := comparedValue{name: "cpu_percent"}
+	if where == atFollower {
+		cpu.goal = most(0.5)
+	}
 	return headline{
 		name: "instances_idle_" + where + "_cpu", what: "an idle " + where + " with Discover",
-		row: row{Job: instancesJob, Where: "idle, " + where}, values: []comparedValue{{name: "cpu_percent"}},
+		row: row{Job: instancesJob, Where: "idle, " + where}, values: []comparedValue{cpu},
 		rounds: 15, isIdle: true,
 		turn: func(ctx context.Context) (map[string]float64, error) {
 			return d.ask(ctx, where, order{Do: "burden", For: b.plan.idle * 2 / 5})

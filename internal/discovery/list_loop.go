@@ -44,7 +44,7 @@ func (in *Instance) listLoop() {
 		for range timing.SteadyListPolls {
 			wait := in.times.ListPoll
 			if isSteady { // otherwise the list might need another answer to settle
-				wait = in.schedule.Until(wait)
+				wait = in.schedule.Until(in.times.SteadyPoll)
 			}
 			if !in.Sleep(wait) {
 				return

@@ -63,7 +63,7 @@ func (m *Monitor) Start(onOutage func(), onSlow func(slow bool)) {
 			warn = nil
 		}
 		hasShutDown := func(id uint64) bool { return m.local.Host().LeftGracefully()[id] }
-		health.LogChanges(m.Env, func(d time.Duration) bool { return m.Sleep(d) }, m.poll, warn, hasShutDown)
+		health.LogChanges(m.Env, func(d time.Duration) bool { return m.Sleep(m.local.Schedule().Until(d)) }, m.poll, warn, hasShutDown)
 	})
 }
 

@@ -68,11 +68,11 @@ func (m *Monitor) checkQuorum() (quorum context.Context, undecided bool) {
 	if q.unavailableSince == 0 {
 		q.unavailableSince = m.Uptime()
 	}
-	// Raft's randomized timers run for between half of ElectionTimeout and all of it. So within half an ElectionTimeout
-	// after this replica has lost its leader, every live voter has requested votes too. If this replica has heard from
-	// too few voters by then, the quorum is lost. Otherwise the voters may be failing to elect a leader, or following
-	// one that this replica cannot reach, so the quorum counts as lost only after two thirds of UnreachableTimeout,
-	// which allows for several elections.
+	// Raft's randomized timers run for between two fifths of ElectionTimeout and all of it. So within about half an
+	// ElectionTimeout after this replica has lost its leader, the live voters have requested votes too. If this replica
+	// has heard from too few voters by then, the quorum is lost. Otherwise the voters may be failing to elect a leader, or
+	// following one that this replica cannot reach, so the quorum counts as lost only after two thirds of
+	// UnreachableTimeout, which allows for several elections.
 	//
 	// An election among starved replicas takes longer, and the handshakes of rejected callers would prolong it.
 	switch elapsed := m.Uptime() - q.unavailableSince - m.Scheduling.Slack(electionWakeups); {

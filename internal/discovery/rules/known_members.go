@@ -76,7 +76,7 @@ func membersThatMayResume(s *state.State) []string {
 	if s.StaysListed {
 		return nil
 	}
-	pollInterval := timing.SteadyListPolls * s.Times.ListPoll
+	pollInterval := timing.SteadyListPolls * s.Times.SteadyPoll
 	return slices.DeleteFunc(s.Sightings.Addresses(), func(address string) bool {
 		namedAt, wasNamed := s.List.NamedAt(address)
 		gapMayBeShort := wasNamed && s.List.AskedAt-namedAt <= s.Times.ShortGap+pollInterval

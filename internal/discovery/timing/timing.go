@@ -21,8 +21,8 @@ const (
 	// SampleTime is how long it takes to tell samples from cached answers. An address must be missing one MaxAnswerAge after
 	// it was named, and be named again after a second one. The third is a margin.
 	SampleTime = 3 * MaxAnswerAge
-	// SteadyListPolls is how many times Times.ListPoll a steady instance waits between two calls of Discover.
-	SteadyListPolls = 4
+	// SteadyListPolls is how many times Times.SteadyPoll a steady instance waits between two calls of Discover.
+	SteadyListPolls = 5
 	// ListMemory is how long an address is remembered after it has left the list. By default, a steady instance
 	// reads its list five times in that time.
 	ListMemory = 10 * time.Second
@@ -146,6 +146,7 @@ type Times struct {
 	AlmostUnit   time.Duration // lets a loop act once in each Unit, although two rounds may be a little less apart
 	SummaryAge   time.Duration // between two summaries of a leader, so that each report of a steady leader has a new summary
 	ListPoll     time.Duration // between two calls of Discover, while instances wait for the list
+	SteadyPoll   time.Duration // between two looks at whether the list is needed sooner; by default two of the engine's ticks
 	Round        time.Duration // between two rounds of reports, or two attempts at a step or a call, while something changes
 	ReplicaPoll  time.Duration // between two looks at the hosted replica
 	HandoverPoll time.Duration // between two looks at the members during a handover, for which the leader needs a quorum
@@ -190,6 +191,7 @@ func Derive(e *proc.Env) Times {
 		AlmostUnit:   almostUnit,
 		SummaryAge:   almostUnit / 2,
 		ListPoll:     unit / 2,
+		SteadyPoll:   unit * 2 / 5,
 		Round:        unit / 4,
 		ReplicaPoll:  unit / 8,
 		HandoverPoll: unit / 20,

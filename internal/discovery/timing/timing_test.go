@@ -37,7 +37,7 @@ func TestDurationsKeepTheirOrder(t *testing.T) {
 			times := Derive(env)
 			require.Less(t, times.ShortGap, env.Discovery.MinGrace(), "a new cluster could grant locks in a short gap")
 			require.Less(t, times.MaxPause, env.MaxRemoteTTL(), "a new cluster could grant locks during a pause")
-			require.Less(t, SteadyListPolls*times.ListPoll, times.Confirmation/2, "a steady replica would call all instances")
+			require.Less(t, SteadyListPolls*times.SteadyPoll, times.Confirmation/2, "a steady replica would call all instances")
 			if env.Discovery.AnswerAge == 0 {
 				require.LessOrEqual(t, MaxAnswerAge+times.Confirmation*8/7, times.StopTime, "a dropped replica with a slow clock could still serve")
 				require.Less(t, times.Unreachable+times.MaxPause, times.StopTime, "a dropped replica could still serve after its last report")

@@ -19,7 +19,7 @@ import (
 
 // Config is what the filters know of their replica. All fields are required.
 type Config struct {
-	ElectionTimeout, HeartbeatInterval, Tick time.Duration
+	ElectionTimeout, HeartbeatInterval time.Duration
 
 	ResendTimeout time.Duration   // the initial wait for the response to a catch-up batch
 	Closing       <-chan struct{} // closed when the replica stops

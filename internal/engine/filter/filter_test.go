@@ -30,7 +30,7 @@ type hearing struct {
 func newEngineSide() *engineSide {
 	e, began := new(engineSide), time.Now()
 	e.Chain = New(&Config{
-		ElectionTimeout: time.Second, HeartbeatInterval: 200 * time.Millisecond, Tick: 100 * time.Millisecond, ResendTimeout: time.Second,
+		ElectionTimeout: time.Second, HeartbeatInterval: 200 * time.Millisecond, ResendTimeout: time.Second,
 		Leader:          func(uint64) (_, _ uint64) { return 1, 5 },
 		RoundTrip:       func(uint64) time.Duration { return 0 },
 		SchedulingSlack: func(int) time.Duration { return 0 },

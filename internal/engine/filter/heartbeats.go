@@ -14,8 +14,8 @@ const (
 	// starved, each wakeup costs one scheduling delay.
 	heartbeatWakeups = 4
 	// repeatsScheduledAhead is the number of repeats (local redeliveries of a heartbeat) that are scheduled in advance,
-	// one tick apart. Each has its own timer, because any one of them may be stuck in the run queue.
-	repeatsScheduledAhead = 6
+	// one step apart. Each has its own timer, because any one of them may be stuck in the run queue.
+	repeatsScheduledAhead = 10
 	// maxProbeWait caps the scheduling delay that probe measures, because the process may have been suspended
 	// meanwhile.
 	maxProbeWait = 2 * time.Second
@@ -43,8 +43,12 @@ type receivedHeartbeat struct {
 	at      time.Time
 }
 
+// step returns the time between two repeats. The first must come well before a follower campaigns, which may be as soon
+// as it has missed a second heartbeat.
+func (h *heartbeatRepeater) step() time.Duration { return h.cfg.HeartbeatInterval / 4 }
+
 // overdueAfter returns the silence after which the replica checks for CPU starvation.
-func (h *heartbeatRepeater) overdueAfter() time.Duration { return h.cfg.HeartbeatInterval + h.cfg.Tick }
+func (h *heartbeatRepeater) overdueAfter() time.Duration { return h.cfg.HeartbeatInterval + h.step() }
 
 // incoming records a heartbeat or heartbeat response.
 func (h *heartbeatRepeater) incoming(m *raftpb.Message) bool {
@@ -103,8 +107,8 @@ func (h *heartbeatRepeater) scheduleLocked() {
 	if h.scheduledUntil.Before(now) {
 		h.scheduledUntil = now
 	}
-	for h.scheduledUntil.Sub(now) < repeatsScheduledAhead*h.cfg.Tick {
-		h.scheduledUntil = h.scheduledUntil.Add(h.cfg.Tick)
+	for h.scheduledUntil.Sub(now) < repeatsScheduledAhead*h.step() {
+		h.scheduledUntil = h.scheduledUntil.Add(h.step())
 		time.AfterFunc(h.scheduledUntil.Sub(now), h.repeat)
 	}
 }

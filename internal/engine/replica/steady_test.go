@@ -20,7 +20,7 @@ func TestSteadyEndsBeforeContactIsLost(t *testing.T) {
 				c.propose(1, "begun")
 				id := (c.leader()+offset)%3 + 1
 				r := c.running[id].host.(*Replica)
-				testenv.Eventually(t, "it is steady", func() bool { d, _ := r.Steady(); return d == r.electionTimeout/2 })
+				testenv.Eventually(t, "it is steady", func() bool { d, _ := r.Steady(); return d == 2*r.tick })
 				c.close(id%3 + 1)
 				c.close((id+1)%3 + 1)
 				var until time.Time
