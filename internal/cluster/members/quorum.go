@@ -68,7 +68,7 @@ func (m *Monitor) checkQuorum() (quorum context.Context, undecided bool) {
 	if q.unavailableSince == 0 {
 		q.unavailableSince = m.Uptime()
 	}
-	// Raft's randomized timers run for between two fifths of ElectionTimeout and all of it. So within about half an
+	// Raft's randomized timers run for between two fifths of ElectionTimeout and all of it. So within three fifths of an
 	// ElectionTimeout after this replica has lost its leader, the live voters have requested votes too. If this replica
 	// has heard from too few voters by then, the quorum is lost. Otherwise the voters may be failing to elect a leader, or
 	// following one that this replica cannot reach, so the quorum counts as lost only after two thirds of
@@ -77,7 +77,7 @@ func (m *Monitor) checkQuorum() (quorum context.Context, undecided bool) {
 	// An election among starved replicas takes longer, and the handshakes of rejected callers would prolong it.
 	switch elapsed := m.Uptime() - q.unavailableSince - m.Scheduling.Slack(electionWakeups); {
 	case q.ctx.Err() != nil:
-	case elapsed >= m.UnreachableTimeout()*2/3, elapsed >= m.ElectionTimeout/2 && !m.recentQuorumContact():
+	case elapsed >= m.UnreachableTimeout()*2/3, elapsed >= m.ElectionTimeout*3/5 && !m.recentQuorumContact():
 		q.cancel(m.NoQuorum())
 	}
 	return q.ctx, q.ctx.Err() == nil
