@@ -49,7 +49,7 @@ type auditedMachine struct {
 	auditor *auditor
 }
 
-func (m auditedMachine) Apply(entries []raft.Entry) (isContended bool) {
+func (m auditedMachine) Apply(entries []raft.Entry) raft.Demand {
 	for _, e := range entries {
 		m.auditor.applying(e)
 	}

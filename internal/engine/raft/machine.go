@@ -8,9 +8,8 @@ type StateMachine interface {
 	// Apply applies entries in log order. It must not retain or modify their data. It never fails: a malformed command
 	// is rejected in the same way on every replica.
 	//
-	// It reports whether the entries made a request wait for a lock, or released a lock that had a waiter. The Engine may use
-	// that only to decide when it replicates the next proposals.
-	Apply(entries []Entry) (isContended bool)
+	// The Engine may use the result only to decide when it replicates the next proposals.
+	Apply(entries []Entry) Demand
 
 	// TakeIDBindings returns the bindings of replica ID to disk ID that were applied since the last call. After Restore
 	// it returns all bindings. A disk ID is the random identifier of a data directory.
@@ -30,4 +29,12 @@ type StateMachine interface {
 type Entry struct {
 	Index uint64 // position in the log
 	Cmd   []byte // the bytes passed to Log.Propose
+}
+
+// A Demand says what applied entries show of the callers. It is not part of the state.
+type Demand struct {
+	// IsContended is set if the entries made a request wait for a lock, or released a lock that had a waiter.
+	IsContended bool
+	// HasNewCaller is set if an entry came from a process that the last few rounds have not woken.
+	HasNewCaller bool
 }

@@ -100,9 +100,9 @@ func TestTransferToAReplicaThatHasEntriesToApply(t *testing.T) {
 		applying.Add(1)
 		heir.fsm.mu.Lock()
 		seen := heir.fsm.onApplied
-		heir.fsm.onApplied = func(tags []uint64, isContended bool) {
+		heir.fsm.onApplied = func(tags []uint64, demand raft.Demand) {
 			applying.Wait()
-			seen(tags, isContended)
+			seen(tags, demand)
 		}
 		heir.fsm.mu.Unlock()
 		c.propose(c.lead, fmt.Sprint("to apply at ", c.follower))

@@ -90,7 +90,7 @@ func TestFailedWriteCommitsNothing(t *testing.T) {
 // A worker that was applying when its shard stopped may still take the entries of the failed write from the queue.
 func TestDroppedWriteIsNotApplied(t *testing.T) {
 	m, guard := newListMachine(), &diskGuard{stopped: make(chan struct{})}
-	f := &fsm{machine: m, guard: guard, onApplied: func([]uint64, bool) {}}
+	f := &fsm{machine: m, guard: guard, onApplied: func([]uint64, raft.Demand) {}}
 	guard.failed.Store(true)
 	_, err := f.Update([]statemachine.Entry{{Index: 1, Cmd: append(make([]byte, proposalIDLen), "durable"...)}}) // a read may be waiting for it
 	require.NoError(t, err)

@@ -19,7 +19,7 @@ type fsm struct {
 	bindDiskIDs func(map[uint64][16]byte) error // durably records each replica ID's disk ID (the ID of its data directory)
 
 	// onApplied is called after Apply with its result, and with the IDs by which proposers recognize their entries.
-	onApplied func(proposalIDs []uint64, isContended bool)
+	onApplied func(proposalIDs []uint64, demand raft.Demand)
 
 	snapshotIndex func() uint64 // index of the newest snapshot, which dragonboat does not pass in
 
@@ -60,11 +60,11 @@ func (f *fsm) Update(entries []dragonboat.Entry) ([]dragonboat.Entry, error) {
 		f.entries = append(f.entries, raft.Entry{Index: e.Index, Cmd: cmd})
 		f.proposalIDs = append(f.proposalIDs, id)
 	}
-	isContended := f.machine.Apply(f.entries)
+	demand := f.machine.Apply(f.entries)
 	if err := f.bindNewDiskIDs(); err != nil {
 		panic(err) // as fatal as a failed log write: later entries may depend on the binding
 	}
-	f.onApplied(f.proposalIDs, isContended)
+	f.onApplied(f.proposalIDs, demand)
 	f.growth.add(last, bytes)
 	f.catchUp.advance()
 	clear(f.entries) // dragonboat reuses the command buffers

@@ -172,7 +172,7 @@ func TestPairsCountBeforeWhatFollows(t *testing.T) {
 	var bound map[uint64][16]byte
 	bind := func(err error) *fsm {
 		bound = make(map[uint64][16]byte)
-		return &fsm{machine: newListMachine(), reporter: &reporter{logger: testenv.Logger(t)}, onApplied: func([]uint64, bool) {},
+		return &fsm{machine: newListMachine(), reporter: &reporter{logger: testenv.Logger(t)}, onApplied: func([]uint64, raft.Demand) {},
 			bindDiskIDs:   func(bindings map[uint64][16]byte) error { maps.Copy(bound, bindings); return err },
 			snapshotIndex: func() uint64 { return 4 }}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/pipeline"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 )
@@ -62,7 +63,7 @@ func (r *rounds) latest() []uint64 {
 // finish applies the latest round after some time.
 func (r *rounds) finish(after time.Duration, isContended bool) {
 	time.Sleep(after)
-	r.onApplied(r.latest(), isContended)
+	r.onApplied(r.latest(), raft.Demand{IsContended: isContended})
 }
 
 // requireRoundAfter checks that the next round starts after exactly d, with the given proposals.
@@ -97,7 +98,7 @@ func TestRoundStartsOnceItsProposersHaveReturned(t *testing.T) {
 
 		r.release(22)
 		r.release(12)
-		r.onApplied([]uint64{10, 20, 21}, false)
+		r.onApplied([]uint64{10, 20, 21}, raft.Demand{})
 		require.Equal(t, []uint64{20, 21, 11}, r.latest(), "a round ends with its last proposal")
 		r.finish(roundTime, false)
 		require.Equal(t, []uint64{22, 12}, r.latest(), "a follower may apply a round before the leader does")
@@ -125,7 +126,7 @@ func TestLostRoundDelaysTheNextOnlyBriefly(t *testing.T) {
 			r.acquire(11)
 			r.requireRoundAfter(t, wait, 11)
 			r.acquire(12)
-			r.onApplied([]uint64{10}, true) // late
+			r.onApplied([]uint64{10}, raft.Demand{IsContended: true}) // late
 			r.requireRoundAfter(t, wait, 12)
 			time.Sleep(wait)
 			r.acquire(13)
@@ -196,4 +197,60 @@ func testReplicaGathers(t *testing.T) {
 	for _, text := range want {
 		require.Contains(t, got, text)
 	}
+}
+
+// finishForNewCaller applies the latest round, which had the proposal of an independent caller.
+func (r *rounds) finishForNewCaller(after time.Duration, isContended bool) {
+	time.Sleep(after)
+	r.onApplied(r.latest(), raft.Demand{HasNewCaller: true, IsContended: isContended})
+}
+
+func TestRoundsOfIndependentCallersPause(t *testing.T) {
+	for took, pause := range map[time.Duration]time.Duration{roundTime: 2 * roundTime, 10 * time.Millisecond: maxPause} {
+		withRounds(t, 0, func(t *testing.T, r *rounds) {
+			r.acquire(11)
+			r.acquire(12)
+			r.finishForNewCaller(took, false)
+			r.acquire(21)
+			r.requireRoundAfter(t, pause, 12, 21)
+		})
+	}
+}
+
+func TestNoPauseUnlessRoundsRunBackToBack(t *testing.T) {
+	withRounds(t, 0, func(t *testing.T, r *rounds) {
+		r.acquire(11)
+		r.finishForNewCaller(roundTime, false)
+		r.release(12)
+		require.Equal(t, []uint64{12}, r.latest())
+	})
+}
+
+func TestNoPauseForTheCallersOfSeveralReplicas(t *testing.T) {
+	withRounds(t, 0, func(t *testing.T, r *rounds) {
+		r.acquire(11)
+		r.acquire(21)
+		r.acquire(12)
+		r.finishForNewCaller(roundTime, false)
+		require.Equal(t, []uint64{21, 12}, r.latest())
+	})
+}
+
+func TestNoPauseWhileALockIsContended(t *testing.T) {
+	withRounds(t, 0, func(t *testing.T, r *rounds) {
+		r.acquire(11)
+		r.release(12)
+		r.finishForNewCaller(roundTime, true)
+		require.Equal(t, []uint64{12}, r.latest())
+
+		r.release(13) // the next holder has worked during a round of other callers
+		r.finishForNewCaller(roundTime, false)
+		require.Equal(t, []uint64{13}, r.latest())
+
+		r.finish(contentionTime, false)
+		r.acquire(14)
+		r.acquire(15)
+		r.finishForNewCaller(roundTime, false)
+		r.requireRoundAfter(t, 2*roundTime, 15)
+	})
 }

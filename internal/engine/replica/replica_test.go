@@ -55,7 +55,7 @@ type listMachine struct {
 
 func newListMachine() *listMachine { return &listMachine{changed: make(chan struct{})} }
 
-func (m *listMachine) Apply(entries []raft.Entry) (isContended bool) {
+func (m *listMachine) Apply(entries []raft.Entry) raft.Demand {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, e := range entries {
@@ -71,7 +71,7 @@ func (m *listMachine) Apply(entries []raft.Entry) (isContended bool) {
 		m.pairIn(string(cmd))
 	}
 	m.tell()
-	return false
+	return raft.Demand{}
 }
 
 func (m *listMachine) TakeIDBindings() map[uint64][16]byte {

@@ -85,8 +85,8 @@ func (s *shard) Propose(ctx context.Context, entry []byte) error {
 }
 
 // onApplied ends the batcher's round before it wakes the proposers, whose next proposals belong to the next round.
-func (s *shard) onApplied(proposalIDs []uint64, isContended bool) {
-	s.batcher.onApplied(proposalIDs, isContended)
+func (s *shard) onApplied(proposalIDs []uint64, demand raft.Demand) {
+	s.batcher.onApplied(proposalIDs, demand)
 	s.r.forwarder.notifyApplied(proposalIDs)
 }
 

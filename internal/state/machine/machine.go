@@ -29,6 +29,7 @@ type Machine struct {
 	applied     uint64      // index of the last entry applied
 	saved       time.Time   // when a snapshot was last written or loaded
 	holderCache holderLists // the error for a rejected request lists the lock's holders, which are cached here
+	callers     recentCallers
 
 	stopwatch *stopwatch // nil until ApplyTimes is first called
 }
@@ -50,7 +51,7 @@ func (m *Machine) OnApply(f func(effects []lockfsm.Effect)) { m.onEffects = f }
 func (m *Machine) OnRestore(f func()) { m.onRestore = f }
 
 // Apply implements raft.StateMachine.
-func (m *Machine) Apply(entries []raft.Entry) (isContended bool) {
+func (m *Machine) Apply(entries []raft.Entry) raft.Demand {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	defer m.stopwatch.stop(m.stopwatch.start())
@@ -58,7 +59,7 @@ func (m *Machine) Apply(entries []raft.Entry) (isContended bool) {
 		m.applied = e.Index
 		m.fsm.ApplyAll(e.Cmd, m.dispatch)
 	}
-	return m.fsm.TakeContention()
+	return raft.Demand{IsContended: m.fsm.TakeContention(), HasNewCaller: m.callers.endRound()}
 }
 
 // ApplyDecoded is like Apply for an entry that was never encoded, because it was proposed in this process and the
@@ -79,6 +80,7 @@ func (m *Machine) dispatch(effects []lockfsm.Effect) {
 	if m.holderCache.byName != nil {
 		m.holderCache.applyEffects(m.fsm.View(), effects)
 	}
+	m.callers.observe(effects)
 	m.onEffects(effects)
 }
 
