@@ -290,10 +290,10 @@ func (c *Client) recordCluster(cluster protocol.ClusterRef) {
 	}
 }
 
-// dialForFastTier dials the next address for a connection to a slot (a shard of the in-memory fast tier).
-func (t *clusterTracker) dialForFastTier(ctx context.Context) (link.Stream, error) {
-	if t.dialer.DialSlot != nil {
-		return t.dialer.DialSlot(ctx)
+// addressCount returns the number of addresses that the client can dial, or 1 if its dialer does not report it.
+func (c *Client) addressCount() int {
+	if count := c.cluster.dialer.Addresses; count != nil {
+		return count()
 	}
-	return t.dialer.Dial(ctx)
+	return 1
 }

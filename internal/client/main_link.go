@@ -19,13 +19,18 @@ type mainLink struct {
 	silence silenceDetector
 	done    chan struct{} // closed once its last frame has been handled
 
+	ownerSearch ownerSearch
+
 	// successor receives the next link, if that is found while this link is up. It is closed when the search is over.
 	successor chan establishedLink
 }
 
 // newMainLink returns the state of a new link.
 func newMainLink(stream link.Stream, conn *muxConn) *mainLink {
-	return &mainLink{stream: stream, silence: silenceDetector{conn: conn}, done: make(chan struct{}), successor: make(chan establishedLink, 1)}
+	return &mainLink{
+		stream: stream, silence: silenceDetector{conn: conn}, done: make(chan struct{}), successor: make(chan establishedLink, 1),
+		ownerSearch: ownerSearch{begun: make(chan struct{}, 1)},
+	}
 }
 
 // leave closes the link, and waits until its last frame has been handled. So the frames of two links never interleave.
@@ -40,7 +45,7 @@ func (c *Client) monitorLink(l *mainLink) {
 	m := c.Manager
 	// A session with a shorter TTL may be opened meanwhile. A TTL is at least five election timeouts, so checking once per
 	// election timeout notices that session in time.
-	for left := time.Duration(0); m.Sleep(min(left, m.ElectionTimeout), l.done) && !proc.IsClosed(l.done); {
+	for left := time.Duration(0); m.Sleep(min(left, m.ElectionTimeout), l.done, l.ownerSearch.begun) && !proc.IsClosed(l.done); {
 		var next *move
 		if next, left = c.nextMove(l); next == nil {
 			continue
@@ -64,8 +69,11 @@ func (c *Client) nextMove(l *mainLink) (_ *move, left time.Duration) {
 	case isSilent && c.switcher.due(m.Uptime(), m.ElectionTimeout):
 		isStillSilent := func() bool { return !l.silence.received.Load() || isOverdue() }
 		return &move{message: "the replica does not respond: trying the next", level: slog.LevelInfo, isNeeded: isStillSilent}, 0
-	case c.switcher.slow.Load() && c.router.addressCount() >= 2 && c.switcher.due(m.Uptime(), m.ElectionTimeout):
+	case c.switcher.slow.Load() && c.addressCount() >= 2 && c.switcher.due(m.Uptime(), m.ElectionTimeout):
 		return &move{message: "the replica is much slower than another: trying the next", level: slog.LevelInfo, dial: c.dialQuickly}, 0
+	}
+	if next := c.ownerMove(l); next != nil {
+		return next, 0
 	}
 	return c.hostedMove(l), left
 }

@@ -87,7 +87,7 @@ func (c *Client) IsReplicaSlow() bool {
 	if wasSlow || !isOverdue {
 		return wasSlow
 	}
-	hasAnotherWay := c.router.hasSideConns() || c.hostedReplica(c.cluster.binding.Load()) != nil
+	hasAnotherWay := c.router.hasOwnConns() || c.hostedReplica(c.cluster.binding.Load()) != nil
 	return !hasAnotherWay
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/link"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -33,7 +34,9 @@ func FuzzSlotLink(f *testing.F) {
 				_, _ = theirs.Send(first), theirs.Send(second) // the other end may have hung up
 				synctest.Wait()
 			})
-			l := &slotLink{Stream: mine, dialer: &slotDialer{client: new(Client)}, clusterBinding: &clusterBinding{cluster: protocol.ClusterRef{Name: "fuzz", ID: id}, ctx: t.Context()}}
+			client := new(Client)
+			client.router.turns = newSlotTurns(new(proc.Env))
+			l := &slotLink{Stream: mine, dialer: &slotDialer{client: client}, clusterBinding: &clusterBinding{cluster: protocol.ClusterRef{Name: "fuzz", ID: id}, ctx: t.Context()}}
 			frame, err := l.Receive()
 			if err != nil || len(first) > 0 && first[0] == protocol.FrameCluster {
 				return

@@ -23,7 +23,6 @@ func (in *Instance) Route() link.Route {
 	newDial := func() link.Dial { return newLinkDialer(in).dial }
 	return link.Route{
 		Dial:        newDial(),
-		DialSlot:    newDial(),
 		NewDialSlot: newDial,
 		Addresses:   func() int { return max(int(in.numVoters.Load()), 1) },
 	}

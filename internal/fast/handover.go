@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/benbjohnson/clock"
@@ -36,41 +35,6 @@ var (
 	errUnreachable        = errors.New("the replica cannot be reached")
 )
 
-// maybeRebalance hands the slot (a partition of the fast tier) over to a replica that ranks higher as its owner. It
-// does so only if the previous call found the same incarnation (run) of that replica: a replica that has just started
-// may be about to stop again. A replica rebalances one slot at a time.
-func (o *ownedSlot) maybeRebalance() {
-	rt, replica, previous := o.tier, o.tier.replica, o.rebalanceTarget
-	ctx, cancel := replica.Clock.WithTimeout(replica.Ctx, replica.ElectionTimeout)
-	defer cancel()
-	if o.rebalanceTarget = o.preferredTarget(ctx); o.rebalanceTarget.IsZero() || o.rebalanceTarget != previous ||
-		!rt.rebalancing.CompareAndSwap(false, true) {
-		return
-	}
-	defer rt.rebalancing.Store(false)
-	if err := o.handOver(ctx, o.rebalanceTarget.Replica); err != nil {
-		replica.Log.Info("slot of the fast tier not handed over to its preferred owner", "slot", o.slot, "to", o.rebalanceTarget.Replica, "err", err)
-	}
-}
-
-// preferredTarget returns the current incarnation of the slot's most preferred replica that is alive, proven and not
-// slow. It returns the zero ID if no such replica ranks higher than this one.
-func (o *ownedSlot) preferredTarget(ctx context.Context) (currentIncarnation sessions.ID) {
-	replica := o.tier.replica
-	preferred := slices.DeleteFunc(o.provenCandidates(), func(id uint64) bool {
-		ranksHigher := CompareOwners(o.slot, id, replica.ReplicaID()) < 0
-		return !ranksHigher || o.tier.monitor.Delays.ShouldAvoid(id)
-	})
-	if len(preferred) == 0 { // the common case
-		return currentIncarnation
-	}
-	alive := replica.Host().Alive(ctx, preferred)
-	if i := slices.IndexFunc(preferred, func(id uint64) bool { return alive[id] }); i >= 0 {
-		replica.Groups[0].Machine.View(func(state lockfsm.View) { currentIncarnation = state.Registry().Present(preferred[i]) })
-	}
-	return currentIncarnation
-}
-
 // handOver transfers the slot and its lock table to another replica, the target. Owning a slot means holding its lock
 // in the strict (Raft-replicated) tier.
 //
@@ -79,8 +43,9 @@ func (o *ownedSlot) preferredTarget(ctx context.Context) (currentIncarnation ses
 //   - The owner pauses the slot and sends the table.
 //   - The owner hands the strict lock over to the target, and then sends a confirmation.
 //
-// If the handover fails before the target could have the lock, this replica resumes serving the slot.
-func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
+// If the handover fails before the target could have the lock, this replica resumes serving the slot. offerType is
+// protocol.FrameHandover or protocol.FrameConsolidate.
+func (o *ownedSlot) handOver(ctx context.Context, to uint64, offerType byte) error {
 	replica := o.tier.replica
 	start := replica.Uptime()
 	stopRenewing := o.keepLeaseFull()
@@ -94,7 +59,7 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 		return fmt.Errorf("%w: %w", errUnreachable, err)
 	}
 	defer s.Close()
-	target, err := o.offer(ctx, s)
+	target, err := o.offer(ctx, s, offerType)
 	if err != nil {
 		return err
 	}
@@ -136,12 +101,12 @@ func (o *ownedSlot) handOver(ctx context.Context, to uint64) error {
 
 // offer offers the slot to the target, and returns the target's session once that is queued for the slot's lock. This
 // takes up to ten round trips, during which the slot is still served.
-func (o *ownedSlot) offer(ctx context.Context, s link.Stream) (target sessions.ID, err error) {
+func (o *ownedSlot) offer(ctx context.Context, s link.Stream, offerType byte) (target sessions.ID, err error) {
 	replica := o.tier.replica
 	ctx, cancel := replica.Clock.WithTimeout(ctx, 2*replica.ElectionTimeout+replica.Scheduling.Slack(handoverWakeups))
 	defer cancel()
 	defer context.AfterFunc(ctx, s.Close)()
-	if err := s.Send(binary.AppendUvarint([]byte{protocol.FrameHandover, byte(o.slot)}, uint64(o.lockDelay))); err != nil {
+	if err := s.Send(binary.AppendUvarint([]byte{offerType, byte(o.slot)}, uint64(o.lockDelay))); err != nil {
 		return target, err
 	}
 	frame, err := s.Receive()

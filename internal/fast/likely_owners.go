@@ -19,12 +19,9 @@ func (rt *ReplicaTier) LikelyOwners() []uint64 {
 	if last := rt.likelyOwnersCache.Load(); last != nil && now-last.computedAt < rt.replica.ElectionTimeout/10 {
 		return last.bySlot
 	}
-	owners := make([]uint64, shard.Slots)
+	owners, candidates := make([]uint64, shard.Slots), rt.candidates()
 	for slot := range owners {
-		if owners[slot] = rt.OwnerOf(slot); owners[slot] != 0 {
-			continue
-		}
-		if candidates := rt.candidates(slot); len(candidates) > 0 {
+		if owners[slot] = rt.OwnerOf(slot); owners[slot] == 0 && len(candidates) > 0 {
 			owners[slot] = candidates[0]
 		}
 	}

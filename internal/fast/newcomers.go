@@ -3,7 +3,7 @@ package fast
 // provenCandidates returns the slot's candidates that are not newcomers. An owner that can keep the slot offers it to no
 // others.
 func (o *ownedSlot) provenCandidates() []uint64 {
-	return o.tier.monitor.Newcomers.Exclude(o.tier.candidates(o.slot))
+	return o.tier.monitor.Newcomers.Exclude(o.tier.candidates())
 }
 
 // maybeHandOverToProven passes on a slot that this replica has got although it is a newcomer: the proven voters did not

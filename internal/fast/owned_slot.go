@@ -45,7 +45,6 @@ type ownedSlot struct {
 	service   *lockservice.Slot // handles calls of the lock service, which serves clients in other languages
 
 	pauseSem         chan struct{} // semaphore, held while the slot is paused
-	rebalanceTarget  sessions.ID   // transfer target that the last call of maybeRebalance found
 	shortLeasesUntil atomic.Int64  // uptime by which the callers that got a short lease renew it
 	handoverFailures int           // failed attempts of tryHandOver
 	handoverRetryAt  time.Duration // uptime before which tryHandOver is not called again
@@ -104,7 +103,7 @@ func (o *ownedSlot) maintain() {
 			continue
 		case <-idleTicker.C:
 			if !o.isIdle() {
-				o.maybeRebalance()
+				o.maybeConsolidate()
 			} else if o.pause(replica.Ctx) {
 				if o.isIdle() { // a client may have arrived just before the pause
 					_ = o.ownership.Release(replica.Ctx) // safe, since no client depends on the table

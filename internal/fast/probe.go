@@ -26,6 +26,9 @@ func ProbeAcquireSlot(t *ReplicaTier, slot int) error {
 	return err
 }
 
+// ProbeRankedReplicas returns the order in which a replica asks others to own a slot, if none is slow or a newcomer.
+func ProbeRankedReplicas(t *ReplicaTier) []uint64 { return t.rankedReplicas() }
+
 // A SlotProbe is a slot that a replica owns, or tries to.
 type SlotProbe struct{ o *ownedSlot }
 
@@ -51,7 +54,9 @@ func (s SlotProbe) Pause(ctx context.Context) bool { return s.o.pause(ctx) }
 func (s SlotProbe) Resume() { s.o.resume() }
 
 // HandOver gives the slot with its table to another replica.
-func (s SlotProbe) HandOver(ctx context.Context, to uint64) error { return s.o.handOver(ctx, to) }
+func (s SlotProbe) HandOver(ctx context.Context, to uint64) error {
+	return s.o.handOver(ctx, to, protocol.FrameHandover)
+}
 
 // SendTable is a step of HandOver: it sends the name of the table and its snapshot, but not the frame that ends them.
 func (s SlotProbe) SendTable(to link.Stream) error {

@@ -1,7 +1,6 @@
 package fast
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -39,12 +38,12 @@ type ReplicaTier struct {
 	*Tier
 	replica           *local.Replica // state of the strict tier
 	monitor           *members.Monitor
-	self              sessions.ID                    // this incarnation (run) of the replica; see SetIncarnation
-	rotations         [shard.Slots]candidateRotation // by slot
-	numOwned          atomic.Int32                   // number of slots that this replica owns
-	rebalancing       atomic.Bool                    // a rebalancing handover is in progress
-	legacyStrictLocks legacyLocks                    // strict locks on fast names, taken before the cluster had a fast tier
+	self              sessions.ID // this incarnation (run) of the replica; see SetIncarnation
+	rotation          candidateRotation
+	numOwned          atomic.Int32 // number of slots that this replica owns
+	legacyStrictLocks legacyLocks  // strict locks on fast names, taken before the cluster had a fast tier
 	muxPool           muxPool
+	pace              *reconnectPace
 	likelyOwnersCache atomic.Pointer[likelyOwners]
 
 	mu    sync.Mutex // guards owned; acquired before replica.Mu
@@ -53,7 +52,7 @@ type ReplicaTier struct {
 
 // NewReplicaTier returns the fast tier of a replica.
 func NewReplicaTier(replica *local.Replica, mon *members.Monitor) *ReplicaTier {
-	rt := &ReplicaTier{replica: replica, monitor: mon, legacyStrictLocks: legacyLocks{replica: replica}}
+	rt := &ReplicaTier{replica: replica, monitor: mon, legacyStrictLocks: legacyLocks{replica: replica}, pace: newReconnectPace(replica.Env)}
 	rt.muxPool = muxPool{replica: replica, conns: make(map[uint64]*muxConn)}
 	rt.Tier = NewTier(replica.Manager, replica, func(slot int) client.SlotRoute {
 		return client.SlotRoute{Dial: rt.Dial(protocol.SlotHello{Slot: slot})}
@@ -69,7 +68,7 @@ func (rt *ReplicaTier) SetIncarnation(self sessions.ID) { rt.self = self }
 func (rt *ReplicaTier) HandOverAll(ctx context.Context, to uint64) {
 	for slot := range shard.Slots {
 		if o := rt.lookupOwned(slot); o != nil {
-			_ = o.handOver(ctx, to)
+			_ = o.handOver(ctx, to, protocol.FrameHandover)
 		}
 	}
 }
@@ -134,11 +133,13 @@ func (rt *ReplicaTier) Dial(h protocol.SlotHello) link.Dial {
 		if owner := rt.OwnerOf(h.Slot); owner != 0 {
 			return rt.dialReplica(ctx, h, owner)
 		}
-		replica, rotation := rt.replica, &rt.rotations[h.Slot]
-		lastGrant := replica.GroupOf(shard.SlotName(h.Slot)).SlotGrantedAt(h.Slot)
-		candidates, first := rt.candidates(h.Slot), rotation.next(replica.Clock.Now(), lastGrant, replica.ElectionTimeout)
+		replica, rotation, candidates := rt.replica, &rt.rotation, rt.candidates()
+		if len(candidates) == 0 {
+			return nil, errs.ErrNoQuorum
+		}
+		first := rotation.next(replica.Clock.Now(), rt.lastGrant(), candidates[0], replica.ElectionTimeout)
 		err = errs.ErrNoQuorum
-		// Skip an unreachable candidate at once. The lost owner is usually the first.
+		// Skip an unreachable candidate at once.
 		for i := 0; i < len(candidates) && err != nil && ctx.Err() == nil; i++ {
 			if s, err = rt.dialReplica(ctx, h, candidates[(first+i)%len(candidates)]); err != nil {
 				rotation.skip(first+i, replica.Clock.Now())
@@ -219,31 +220,6 @@ func (rt *ReplicaTier) OwnersChanged(owners []uint64) {
 	}
 }
 
-// candidates returns the replicas that could own a slot, most preferred first.
-func (rt *ReplicaTier) candidates(slot int) []uint64 {
-	if rt.replica.Host() == nil {
-		return nil
-	}
-	left := rt.replica.Host().LeftGracefully()
-	var ids []uint64
-	for id := range rt.replica.Engine(shard.FirstGroup).Members() {
-		if !left[id] {
-			ids = append(ids, id)
-		}
-	}
-	slices.SortFunc(ids, func(a, b uint64) int { return CompareOwners(slot, a, b) })
-	rt.monitor.Delays.SortAvoidedLast(ids) // slow replicas go last
-	rt.monitor.Newcomers.SortLast(ids)     // except for newcomers, whose crash would lose the slot's locks
-	return ids
-}
-
-// CompareOwners orders two replicas as owners of a slot. The result is negative if a is preferred. This is rendezvous
-// hashing: the order is the same on every replica and does not depend on the other members.
-func CompareOwners(slot int, a, b uint64) int {
-	weight := func(id uint64) uint32 { return lockfsm.Hash(fmt.Sprint(slot, "/", id)) }
-	return cmp.Or(cmp.Compare(weight(a), weight(b)), cmp.Compare(a, b))
-}
-
 // Accept serves a connection that another replica has opened. The first frame says whether it is a link to a slot, a
 // multiplexed connection or a handover offer.
 func (rt *ReplicaTier) Accept(from uint64, s raft.Stream) {
@@ -263,7 +239,7 @@ func (rt *ReplicaTier) Accept(from uint64, s raft.Stream) {
 		rt.acceptLink(from, frame, s)
 	case protocol.FrameMux:
 		rt.acceptMux(from, s)
-	case protocol.FrameHandover:
+	case protocol.FrameHandover, protocol.FrameConsolidate:
 		if frame[1] < shard.Slots {
 			lockDelay, _ := binary.Uvarint(frame[2:])
 			_, err := rt.ensureOwned(int(frame[1]), func(o *ownedSlot) error { return o.acceptHandover(s, time.Duration(lockDelay)) })

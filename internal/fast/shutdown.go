@@ -116,6 +116,7 @@ func (o *ownedSlot) handOverAtShutdown(ctx context.Context, removedVoters int) e
 	if o.acquireErr != nil { // this replica never owned the slot
 		return nil
 	}
+	o.awaitHandoverTurn(ctx)
 	err := o.handOverToAny(ctx, removedVoters)
 	if o.ownership.Err() != nil {
 		// This replica no longer holds the lock that confers ownership. A concurrent handover may have passed it on,
@@ -138,11 +139,11 @@ func (o *ownedSlot) handOverToAny(ctx context.Context, removedVoters int) (err e
 	replica := o.tier.replica
 	for start := replica.Uptime(); ; replica.Sleep(replica.ElectionTimeout/8, ctx.Done(), o.ownership.Done()) {
 		staying, reached := 0, false // how many replicas are not known to be shutting down, and whether any of them responded
-		for _, id := range o.tier.candidates(o.slot) {
+		for _, id := range o.tier.candidates() {
 			if id == replica.ReplicaID() {
 				continue
 			}
-			switch err = o.handOver(ctx, id); {
+			switch err = o.handOver(ctx, id, protocol.FrameHandover); {
 			case errors.Is(err, errUnconfirmed) && o.ownership.Err() != nil:
 				return fmt.Errorf("replica %d: %w", id, err)
 			case err == nil, o.ownership.Err() != nil:

@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 )
 
 // These constants estimate how many goroutine wakeups the owner of a slot needs to connect to the target of a handover,
@@ -13,7 +14,7 @@ import (
 const connectWakeups, proposalWakeups, handoverWakeups = 4, 8, 24
 
 // maybeHandOverToFaster hands the slot (a partition of the fast tier) over to a replica with a much shorter scheduling
-// delay, if there is one. A starved owner hands all its slots over concurrently, since a handover mostly waits.
+// delay, if there is one. The handovers of a starved owner's slots overlap, since each mostly waits.
 func (o *ownedSlot) maybeHandOverToFaster() {
 	replica, delayTracker := o.tier.replica, o.tier.monitor.Delays
 	if replica.Uptime() < o.handoverRetryAt {
@@ -36,9 +37,10 @@ func (o *ownedSlot) maybeHandOverToFaster() {
 // tryHandOver makes one attempt to hand the slot over, and reports whether it succeeded. A failure sets handoverRetryAt.
 func (o *ownedSlot) tryHandOver(to uint64) bool {
 	replica := o.tier.replica
+	o.awaitHandoverTurn(replica.Ctx)
 	ctx, cancel := replica.Clock.WithTimeout(replica.Ctx, replica.ElectionTimeout+replica.Scheduling.Slack(handoverWakeups))
 	defer cancel()
-	if err := o.handOver(ctx, to); err != nil {
+	if err := o.handOver(ctx, to, protocol.FrameHandover); err != nil {
 		replica.Log.Info("slot not handed over", "slot", o.slot, "to", to, "err", err)
 		o.handoverRetryAt = replica.Uptime() + replica.ElectionTimeout/2<<min(o.handoverFailures, 6) // back off, since an attempt may pause the slot
 		o.handoverFailures++

@@ -32,12 +32,9 @@ type Identity struct {
 // A Route describes how a client reaches its cluster. Only Dial is required.
 type Route struct {
 	Dial Dial
-	// DialSlot is like Dial, for links to slots (shards) of the in-memory fast tier. It rotates through the addresses
-	// separately, so that Dial skips none.
-	DialSlot Dial
-	// NewDialSlot returns a function like DialSlot that has a rotation of its own. It must not block. Slots reconnect at
-	// the same time, so in a shared rotation one slot may get a faulty replica on each of its turns. If NewDialSlot is
-	// nil, the slots share DialSlot.
+	// NewDialSlot returns a function like Dial for the links to one slot (shard) of the in-memory fast tier. It must not block.
+	// Each such function rotates through the addresses separately. Links reconnect at the same time, so in a shared rotation
+	// one of them may get a faulty replica on each of its turns. If NewDialSlot is nil, the slots share Dial.
 	NewDialSlot func() Dial
 	// Addresses returns the number of addresses, which is how many consecutive Dial calls it takes to try them all.
 	Addresses func() int

@@ -24,6 +24,23 @@ func withMinHandoverTime(ctx context.Context, env *proc.Env, handOver func(conte
 	return withExtraTime(ctx, env.Clock, func() time.Duration { return earliestEnd - env.Uptime() }, handOver)
 }
 
+// maxPacedElectionTimeouts is how long a shutdown may space out the reconnects of clients, even without a deadline. It is half
+// of the time that an instance has to hand over its vote.
+const maxPacedElectionTimeouts = 15
+
+// hurryInTime makes the fast tier stop spacing out its handovers once half of the time for a shutdown has passed.
+func (r *Replica) hurryInTime(ctx context.Context) (stop func()) {
+	limit := maxPacedElectionTimeouts * r.local.ElectionTimeout
+	if deadline, ok := proc.CallerDeadline(ctx); ok {
+		limit = min(limit, time.Until(deadline)/2)
+	}
+	timer, stopWatching := r.local.Clock.AfterFunc(limit, r.fast.Hurry), context.AfterFunc(ctx, r.fast.Hurry)
+	return func() {
+		timer.Stop()
+		stopWatching()
+	}
+}
+
 // withExtraTime calls handOver with a context that outlasts ctx. extra is called when ctx ends, and says by how long. If
 // handOver fails after ctx has ended, the error matches ctx's error.
 func withExtraTime(ctx context.Context, c clock.Clock, extra func() time.Duration, handOver func(context.Context) error) error {

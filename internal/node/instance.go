@@ -102,6 +102,9 @@ func (in *Instance) await(ctx context.Context, done <-chan struct{}) error {
 // whole cluster, so the handover gets all of stopGrace that closing does not need.
 func (in *Instance) Shutdown(ctx context.Context) error {
 	defer context.AfterFunc(ctx, in.discovery.Hurry)()
+	if h := in.hosted(); h != nil {
+		defer h.hurryInTime(ctx)()
+	}
 	extra := func() time.Duration { return stopGrace - timing.CloseGrace }
 	return withExtraTime(ctx, in.discovery.Clock, extra, func(ctx context.Context) error {
 		err := in.Client.shutdown(ctx)

@@ -25,6 +25,7 @@ const (
 // and stops it. The steps run in a separate goroutine, since any of them may block on the disk.
 func (r *Replica) Shutdown(ctx context.Context) error {
 	localReplica := r.local
+	defer r.hurryInTime(ctx)()
 	leaveResult, closeResult := make(chan error, 1), make(chan error, 1)
 	go func() {
 		leaveResult <- withMinHandoverTime(ctx, localReplica.Env, func(ctx context.Context) error {
@@ -82,6 +83,9 @@ func (r *Replica) leave(ctx context.Context, leaveFastTier func(context.Context)
 	}
 	if localReplica.Host() == nil {
 		return err
+	}
+	if !quorumLost {
+		r.Server.SendFastClientsAway(ctx)
 	}
 	r.Roster.DeclineLeadership(ctx)
 	announced := make(chan struct{})

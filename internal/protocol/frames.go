@@ -26,13 +26,17 @@ const (
 	FrameSlot         = 'f' // client or relaying replica, as the first frame of a link (connection) to a slot: a SlotHello
 	FrameCluster      = 'c' // replica: a SlotHelloResponse; from release d59d7776 also a ClusterRef, once a cluster that welcomed the client without an ID has one
 	FrameConfirmHello = 'y' // replica, to check that a Hello is not stale: no payload; the client echoes it before it may take over an earlier process's sessions
-	FrameMux          = 't' // client or relaying replica, as the first frame of a multiplexed connection: a SlotHello, used only to identify the client
+	FrameMux          = 't' // relaying replica and owner, as the first frame of a multiplexed connection between them: an empty JSON object
 	FrameStreams      = 'x' // either end: records of the multiplexed streams; see package mux
 
 	FrameOpen      = 'p' // client or relaying replica, in place of FrameSlot and FrameHello: see SlotOpen
 	FrameOpened    = 'd' // owner of a slot: a SlotOpened
 	FrameOwners    = 'm' // replica, when a slot has moved: the owner of each slot, or 0, as a JSON array
 	FrameResponses = 'r' // replica or owner, in place of FrameResponse: a ResponseChunk
+
+	// FrameConsolidate is like the offer of FrameHandover, from an owner that could keep the slot. Release d59d7776 ignores it,
+	// and so does not pass the slot on to an owner of its own choice.
+	FrameConsolidate = 'g'
 )
 
 // IsStreamsFrame reports whether a frame is of type FrameStreams.
@@ -109,6 +113,7 @@ type LeaderNotice struct {
 	Term    uint64 `json:"Term"`
 	Outage  string `json:"Missing,omitempty"` // set while there is no quorum: a text that describes the unreachable replicas
 	Slow    bool   `json:"Slow,omitempty"`    // the sender's CPU or disk delays far exceed a peer's, so the client should switch replicas
+	MoveTo  uint64 `json:"MoveTo,omitempty"`  // the owner of the fast tier, if the sender relays so much that the client should move there
 }
 
 // RenewalBatchDelay returns how long a replica may batch the renewals of clients with the given TTL. A client renews

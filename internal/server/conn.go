@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -44,11 +45,13 @@ type clientConn struct {
 	reads           *readState     // nil until the first query; set by the goroutine that handles frames
 	outboxTaken     proc.Broadcast // notified when the writer empties the outbox
 	wg              sync.WaitGroup
-	noticeBuf       []byte     // reusable encoding buffer; used only by the current writer
-	inProcess       bool       // the client runs in the server's process
-	isMuxStream     bool       // the link is a stream within another connection
-	mux             muxConn    // the streams within this connection; used only by the receive goroutine
-	sendMu          sync.Mutex // serializes sendFrame
+	noticeBuf       []byte       // reusable encoding buffer; used only by the current writer
+	inProcess       bool         // the client runs in the server's process
+	isMuxStream     bool         // the link is a stream within another connection
+	mux             muxConn      // the streams within this connection; used only by the receive goroutine
+	slotLinks       atomic.Int32 // the number of those streams
+	relayed         relayCount   // of those streams
+	sendMu          sync.Mutex   // serializes sendFrame
 
 	// srv.Mu guards the fields below.
 	outbox           []outboxItem

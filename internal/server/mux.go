@@ -1,7 +1,11 @@
 package server
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"golang.org/x/time/rate"
 
@@ -12,8 +16,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/protocol/mux"
 )
 
-// A client reaches the slots (shards) of the in-memory fast tier over multiplexed streams. The streams share its
-// existing connections: its main link, which carries its Raft entries, and stream-only connections to other replicas.
+// A client reaches the slots (shards) of the in-memory fast tier over multiplexed streams. The streams share
+// its main link, which carries its Raft entries.
 // Each stream is checked and limited like a connection. One frame of the connection packs several records, each of
 // which opens, closes or carries data for one stream.
 
@@ -36,16 +40,10 @@ type muxConn struct {
 // handleMuxFrame delivers a frame to the connection's streams. The first call creates the multiplexer.
 func (r *Replica) handleMuxFrame(cc *clientConn, frame []byte) error {
 	if cc.mux.Conn == nil {
-		limiter, idle := rate.NewLimiter(maxRecordsPerSecond, maxRecordsPerSecond), 2*limits.SlotIdleElectionTimeouts*cc.srv.ElectionTimeout
-		// Clients and replicas share one ID space, so the Replica field holds the client's own number. It is 0 on a
-		// stream-only connection, which has no handshake.
-		clientNumber := cc.id.Replica
-		if isMainLink := clientNumber != 0; isMainLink {
-			idle = 0 // no idle timeout is needed, since the link closes when the client's lease expires
-		}
+		limiter := rate.NewLimiter(maxRecordsPerSecond, maxRecordsPerSecond)
 		renewalDelay := protocol.SlotRenewalDelay(r.ElectionTimeout)
 		cc.mux = muxConn{limiter: limiter, Conn: mux.New(mux.Config{
-			Send: cc.sendFrame, Close: func() { cc.cancel(mux.ErrClosed) }, Go: cc.srv.Go, MaxStreams: maxMuxStreams, MaxUnread: maxUnreadBytes, IdleTimeout: idle,
+			Send: cc.sendFrame, Close: func() { cc.cancel(mux.ErrClosed) }, Go: cc.srv.Go, MaxStreams: maxMuxStreams, MaxUnread: maxUnreadBytes,
 			// A reply waits for the renewal's delay, and half as much again for the owner.
 			AckDelay: renewalDelay / 2, ReplyDelay: renewalDelay * 3 / 2, IsReply: protocol.IsRenewalAck,
 			LinkBusy: func() bool { return proc.IsLocked(&cc.sendMu) },
@@ -56,7 +54,9 @@ func (r *Replica) handleMuxFrame(cc *clientConn, frame []byte) error {
 			},
 		})}
 	}
+	start := r.Uptime()
 	records, err := cc.mux.Deliver(frame)
+	r.Scheduling.RecordServing(min(r.Uptime()-start, r.ElectionTimeout/10)) // Deliver also waits for a client that does not read
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,8 @@ func (r *Replica) acceptStream(carrier *clientConn, stream *mux.Stream) {
 		_ = cc.close(err) // close logs the errors that matter
 		return
 	}
-	r.serveSlotLink(cc, hello, func(error) {})
+	carrier.slotLinks.Add(1)
+	r.serveSlotLink(cc, carrier, hello, func(error) { carrier.slotLinks.Add(-1) })
 }
 
 // sendFrame sends a frame on the underlying connection, cc.stream. The connection's own send queue and the multiplexed
@@ -89,22 +90,18 @@ func (cc *clientConn) sendFrame(frame []byte) error {
 	return cc.stream.Send(frame)
 }
 
-// serveMux serves a connection that carries only multiplexed streams.
-func (r *Replica) serveMux(cc *clientConn, hello []byte) error {
-	defer r.unregisterSlotLink(cc)
-	if _, err := r.admitToFastTier(cc, hello); err != nil {
-		return err
-	}
-	// Handling an empty frame creates the multiplexer now, which starts its idle timeout.
-	frame := []byte{protocol.FrameStreams}
-	for protocol.IsStreamsFrame(frame) {
-		err := r.handleMuxFrame(cc, frame)
-		if err == nil {
-			frame, err = cc.stream.Receive()
-		}
-		if err != nil {
-			return err
+var errReplicaLeaves = errors.New("quorumlock: the replica is about to stop")
+
+// SendFastClientsAway closes the main links that carry links to slots, a few at a time. A replica that stopped at once would
+// break all of them together.
+func (r *Replica) SendFastClientsAway(ctx context.Context) {
+	r.Mu.Lock()
+	conns := slices.Collect(maps.Values(r.conns))
+	r.Mu.Unlock()
+	for _, cc := range conns {
+		if links := int(cc.slotLinks.Load()); links > 0 {
+			r.cfg.Slots.AwaitReconnectTurn(ctx, links)
+			cc.cancel(errReplicaLeaves)
 		}
 	}
-	return protocol.ErrMalformed
 }

@@ -201,8 +201,12 @@ func (g *serverGroup) broadcastStatusLocked() {
 }
 
 func (g *serverGroup) statusFrameLocked(cc *clientConn) []byte {
+	return protocol.JSONFrame(protocol.FrameLeader, g.statusLocked(cc))
+}
+
+func (g *serverGroup) statusLocked(cc *clientConn) protocol.LeaderNotice {
 	leader, term := g.LeaderLocked()
-	return protocol.JSONFrame(protocol.FrameLeader, protocol.LeaderNotice{
+	return protocol.LeaderNotice{
 		Group: g.Index, Replica: leader, Term: term, Outage: g.srv.local.Manager.OutageSummary(), Slow: cc.isAskedToMove,
-	})
+	}
 }

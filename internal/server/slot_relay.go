@@ -25,6 +25,8 @@ type relay struct {
 	owner link.Stream
 	ended func(error)
 
+	onRelayed func() // called for each batch that goes to another replica; must not block
+
 	filtered, hasQuotas bool
 	client              sessions.ID   // the client's ID in the slot; known only with quotas
 	snapshotCounted     chan struct{} // with quotas, closed once the client's usage in the slot has been counted
@@ -37,13 +39,13 @@ type relay struct {
 
 // startRelay connects cc to the owner that dial reaches, and calls ended once either side has closed. It returns
 // earlier only if cc is multiplexed.
-func startRelay(cc *clientConn, dial link.Dial, ended func(error)) {
+func startRelay(cc *clientConn, dial link.Dial, onRelayed func(), ended func(error)) {
 	owner, err := dial(cc.ctx)
 	if err != nil {
 		ended(err)
 		return
 	}
-	r := &relay{conn: cc, owner: owner, ended: ended, filtered: cc.filtersRequests(), hasQuotas: cc.usage.HasQuotas()}
+	r := &relay{conn: cc, owner: owner, ended: ended, onRelayed: onRelayed, filtered: cc.filtersRequests(), hasQuotas: cc.usage.HasQuotas()}
 	if cc.authorizer != nil {
 		r.authorizing = make(map[uint64]*pendingQuery)
 	}
@@ -87,7 +89,18 @@ func (r fromClient) TryHandle(frame []byte) bool {
 	if client, ok := r.conn.stream.(*mux.Stream); ok && client.Deferrable() && (!r.filtered || isRenewal(frame[2:])) {
 		return owner.TrySendWithin(frame, protocol.SlotRenewalDelay(r.conn.srv.ElectionTimeout))
 	}
-	return !r.filtered && owner.TrySend(frame)
+	if r.filtered || !owner.TrySend(frame) {
+		return false
+	}
+	r.countBatch(frame)
+	return true
+}
+
+// countBatch calls onRelayed if the frame of an entry has a batch, and the owner is another replica.
+func (r *relay) countBatch(frame []byte) {
+	if _, isOwnerRemote := r.owner.(*mux.Stream); isOwnerRemote && !isRenewal(frame[2:]) {
+		r.onRelayed()
+	}
 }
 
 // isRenewal reports whether an entry has no batch, and so nothing to filter.
@@ -98,7 +111,11 @@ func isRenewal(entry []byte) bool {
 
 func (r fromClient) Handle(frame []byte) (err error) {
 	cc := r.conn
-	if r.hasQuotas && len(frame) > 0 && frame[0] == protocol.FrameEntry {
+	isEntry := len(frame) >= 2 && frame[0] == protocol.FrameEntry
+	if isEntry {
+		r.countBatch(frame)
+	}
+	if r.hasQuotas && isEntry {
 		// Hold the entry until the existing usage is counted. Otherwise each new link would get a fresh quota.
 		select {
 		case <-r.snapshotCounted:

@@ -26,7 +26,7 @@ type client struct {
 	replaced bool // another life has connected with its identity; the world's mutex guards it
 
 	mu    sync.Mutex // held while it dials
-	turns []int      // by rotation: Dial, DialSlot, and each result of NewDialSlot
+	turns []int      // by rotation: Dial, and each result of NewDialSlot
 }
 
 // equipLinks makes the links of Go clients, with the options that a handler would have.
@@ -71,7 +71,7 @@ func (w *world) startClient(p *process, d dice) {
 
 func (w *world) newClient(p *process) *life {
 	l := w.newLife(p)
-	l.client = &client{way: w.links.NewRoute(), turns: []int{l.dice.IntN(60), l.dice.IntN(60)}}
+	l.client = &client{way: w.links.NewRoute(), turns: []int{l.dice.IntN(60)}}
 	return l
 }
 
@@ -98,7 +98,6 @@ func (w *world) connect(l *life, patience time.Duration) error {
 	w.equip(&o, l)
 	route := link.Route{
 		Dial:        func(ctx context.Context) (link.Stream, error) { return w.dial(ctx, l, 0) },
-		DialSlot:    func(ctx context.Context) (link.Stream, error) { return w.dial(ctx, l, 1) },
 		NewDialSlot: func() link.Dial { return w.newRotation(l) },
 		Addresses:   func() int { return len(w.addressesOf(l)) },
 	}

@@ -82,7 +82,7 @@ func (c *crowd) connect(d dice) {
 	var o quorumlock.Options
 	probe.Seed(&o, d.Uint64())
 	ctx := testenv.Within(c.t, time.Minute)
-	client, err := simtest.ConnectClient(ctx, o, link.Route{Dial: newDial(), DialSlot: newDial(), NewDialSlot: newDial, Addresses: func() int { return len(order) }})
+	client, err := simtest.ConnectClient(ctx, o, link.Route{Dial: newDial(), NewDialSlot: newDial, Addresses: func() int { return len(order) }})
 	if !assert.NoError(c.t, err) {
 		return
 	}

@@ -74,7 +74,7 @@ func (w *world) ownerAndOther(d dice, all []*process) (owner, other *process) {
 	}
 	slot := shard.SlotOf(name)
 	ownerID, otherID := simtest.SlotOwner(l.node, slot), uint64(0)
-	switch heirs := slices.DeleteFunc(simtest.SlotOrder(l.node, slot), func(id uint64) bool { return id == ownerID }); {
+	switch heirs := slices.DeleteFunc(simtest.SlotOrder(l.node), func(id uint64) bool { return id == ownerID }); {
 	case role < 2 && len(heirs) > 0:
 		otherID = heirs[0]
 	case role == 2:

@@ -3,12 +3,16 @@
 package upgradetest
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/tests/upgradetest/protocol"
 )
 
@@ -66,6 +70,38 @@ func TestLockOutlastsUpdateAndRollbackOfReplicas(t *testing.T) {
 		c.awaitMaxLevel()
 		c.holdThroughRestarts(t)
 	})
+}
+
+// The two releases give the slots different owners. A busy client of each holds a lock in every slot while the slots move.
+func TestFastLocksOutlastUpdateAndRollback(t *testing.T) {
+	t.Parallel()
+	const electionTimeout = 2 * time.Second // a fast lease is only a few of these, and the machine may be busy
+	c := newCluster(t, protocol.Replica{Groups: 1, ElectionTimeout: electionTimeout, TTL: 10 * electionTimeout}, 1, 2, 3)
+	c.start(t, lastRelease)
+	c.awaitMaxLevel()
+	load, holds := newCallers(t), make(map[*process][]protocol.Hold)
+	for i, version := range []*release{lastRelease, current} {
+		client, _ := connect(t, version, c, "")
+		holds[client] = append(holds[client], client.acquire(fmt.Sprint("strict/", i)))
+		for slot := range shard.Slots {
+			holds[client] = append(holds[client], client.acquire(simtest.NameInSlot(slot, i)))
+		}
+		load.start(client, "fast/contended")
+	}
+	for _, version := range []*release{current, lastRelease} {
+		for i, r := range c {
+			r.restart(t, version)
+			since := time.Now()
+			for client, own := range holds {
+				load.awaitProgress(since, client, "fast/contended")
+				for _, hold := range own {
+					client.must("Validate", hold)
+					c[i].requireSees(hold)
+				}
+			}
+		}
+	}
+	load.audit()
 }
 
 // holdThroughRestarts updates a cluster of the last release and rolls it back, while a client of that release holds a lock.

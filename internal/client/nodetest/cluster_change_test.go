@@ -288,7 +288,7 @@ func TestClientThatFollowsLosesFastHolds(t *testing.T) {
 		old, fresh := b.Cluster(nil), b.Cluster(nil)
 		slots := simtest.NewLinks(old)
 		b.Lead(old[1])
-		c := b.Client(link.Route{DialSlot: slots.Dial})
+		c := b.Client(link.Route{NewDialSlot: func() link.Dial { return slots.Dial }})
 		h := b.Hold(c, "fast/job")
 		b.Lead(replicasOf(fresh)...)
 		simtest.Elapse(quorumlock.DefaultSessionTTL / 2)

@@ -57,7 +57,7 @@ func inIllSim(t *testing.T, groups int, test func(t *testing.T, s *simtest.Sim, 
 		}()
 		test(t, s, l, func(addresses ...uint64) (*quorumlock.Node, *atomic.Int32) {
 			way, slots, dials := l.NewRoute(addresses...), l.NewRoute(slices.Concat(addresses[1:], addresses[:1])...), new(atomic.Int32)
-			c, err := simtest.ConnectClient(simtest.Soon(t), quorumlock.Options{}, link.Route{DialSlot: slots.Dial,
+			c, err := simtest.ConnectClient(simtest.Soon(t), quorumlock.Options{}, link.Route{NewDialSlot: func() link.Dial { return slots.Dial },
 				Dial: func(ctx context.Context) (link.Stream, error) {
 					dials.Add(1)
 					return way.Dial(ctx)
@@ -188,7 +188,7 @@ func TestFastLockOutlivesIllReplicasInBetween(t *testing.T) {
 	for name, ill := range illnesses {
 		t.Run(name, func(t *testing.T) {
 			inIllSim(t, 1, func(t *testing.T, s *simtest.Sim, l *simtest.Links, client func(...uint64) (*quorumlock.Node, *atomic.Int32)) {
-				order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
+				order := simtest.SlotOrder(l.Node(1))
 				a, b := order[3], order[4]
 				var holds []*quorumlock.Hold
 				for range 8 {
@@ -281,7 +281,7 @@ func TestClientPausesShrinkWithItsTrust(t *testing.T) {
 func TestFirstLinkToASlotFollowsItsOwner(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		slot := shard.SlotOf("fast/job")
-		order := simtest.SlotOrder(nodes[1], slot)
+		order := simtest.SlotOrder(nodes[1])
 		s.Alter(func() { s.Dark = order[0] })
 		var err error
 		granted := false

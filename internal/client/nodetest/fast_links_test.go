@@ -14,7 +14,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
-	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 )
 
 func holdInEachSlot(t *testing.T, n *quorumlock.Node) (holds []*quorumlock.Hold) {
@@ -32,82 +31,15 @@ func releaseAll(t *testing.T, holds []*quorumlock.Hold) {
 	}
 }
 
-// makeBusy has a client send enough to the slots of some holds to earn direct connections, and waits for its links to move.
-func makeBusy(t *testing.T, holds ...*quorumlock.Hold) {
-	for i := range 400 {
-		require.NoError(t, holds[i%len(holds)].Validate(simtest.Soon(t)))
-	}
-	simtest.Elapse(quorumlock.DefaultElectionTimeout)
-}
-
-func TestConnectionsOfAFastClient(t *testing.T) {
-	for name, c := range map[string]struct {
-		addresses   []uint64
-		quiet, busy int32
-	}{
-		"one address":   {[]uint64{2}, 1, 1},
-		"all addresses": {[]uint64{1, 2, 3, 4, 5}, 1, 5},
-	} {
-		t.Run(name, func(t *testing.T) {
-			if name == "one address" {
-				testenv.SkipSlow(t)
-			}
-			simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-				client := simtest.WatchClient(t, l, nil, c.addresses...)
-				defer client.Close()
-				holds := holdInEachSlot(t, client.Node)
-				require.Positive(t, simtest.LeastRemaining(holds, 2*quorumlock.DefaultSessionTTL))
-				require.Equal(t, c.quiet, client.Open.Load(), "renewals alone earn no connection")
-				makeBusy(t, holds...)
-				require.Equal(t, c.busy, client.Open.Load())
-				require.Positive(t, simtest.LeastRemaining(holds, quorumlock.DefaultSessionTTL))
-
-				releaseAll(t, holds)
-				simtest.Elapse(4 * limits.SlotIdleElectionTimeouts * quorumlock.DefaultElectionTimeout)
-				require.EqualValues(t, 1, client.Open.Load(), "once the tier is not used")
-			})
-		})
-	}
-}
-
-// A link that goes straight to the owner needs no other replica, also after the slot has moved.
-func TestFastLinkFollowsTheOwner(t *testing.T) {
-	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		slot := shard.SlotOf("fast/job")
-		order := simtest.SlotOrder(l.Node(1), slot)
-		client := simtest.WatchClient(t, l, nil, order[4], order[3], order[2], order[1], order[0])
-		defer client.Close()
-		h, err := client.Acquire(simtest.Soon(t), "fast/job")
-		require.NoError(t, err)
-		requireDirect := func(owner uint64) {
-			synctest.Wait() // the client may hear of its grant before every replica has applied who owns the slot
-			require.Equal(t, owner, simtest.SlotOwner(l.Node(order[4]), slot))
-			for _, id := range order {
-				l.SetPaused(id, id != owner)
-				defer l.SetPaused(id, false)
-			}
-			began := time.Now()
-			require.NoError(t, h.Validate(simtest.Soon(t)))
-			require.Zero(t, time.Since(began))
-		}
-		makeBusy(t, h)
-		requireDirect(order[0])
-		simtest.Elapse(10 * quorumlock.DefaultElectionTimeout) // a link moves at most this often
-		require.NoError(t, l.Node(order[0]).Shutdown(simtest.Soon(t)))
-		simtest.Elapse(2 * quorumlock.DefaultElectionTimeout)
-		requireDirect(order[1])
-	})
-}
-
 // A client that cannot reach the owner itself is relayed, and keeps its hold.
 func TestFastLinkIsRelayedWhenTheDirectWayFails(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
+		order := simtest.SlotOrder(l.Node(1))
 		client := simtest.WatchClient(t, l, nil, order[4], order[3], order[2], order[1], order[0])
 		defer client.Close()
 		h, err := client.Acquire(simtest.Soon(t), "fast/job")
 		require.NoError(t, err)
-		makeBusy(t, h)
+		makeBusy(t, client.Node)
 		l.SetPaused(order[0], true)
 		defer l.SetPaused(order[0], false)
 		require.Positive(t, simtest.LeastRemaining([]*quorumlock.Hold{h}, 6*quorumlock.DefaultSessionTTL))
@@ -135,7 +67,7 @@ func TestFirstFastAcquireTakesOneRoundTrip(t *testing.T) {
 // While slots have no owner, thousands of clients wait for them. Their attempts must not cost a connection each.
 func TestClientDialsRarelyForASlotWithoutAnOwner(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		order := simtest.SlotOrder(l.Node(1), 0)
+		order := simtest.SlotOrder(l.Node(1))
 		client := simtest.WatchClient(t, l, nil, order[4], order[3], order[2], order[1])
 		defer client.Close()
 		simtest.Acquired(t, l.Node(order[1]), simtest.NameInSlot(0, 1))
@@ -169,7 +101,7 @@ func TestDormantClientSendsNothing(t *testing.T) {
 
 // dormantClient returns a client whose session in the slot of "fast/job" has outlived its trust, and the owner.
 func dormantClient(t *testing.T, l *simtest.Links) (client *simtest.WatchedClient, owner uint64) {
-	order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
+	order := simtest.SlotOrder(l.Node(1))
 	client = simtest.WatchClient(t, l, nil, order[4])
 	h, err := client.Acquire(simtest.Soon(t), "fast/job")
 	require.NoError(t, err)
@@ -247,7 +179,7 @@ func TestDormantClientOutlivesTheOwner(t *testing.T) {
 // A dormant client that is frozen never closes its link, and must not keep its slot owned for good.
 func TestFrozenDormantClientIsForgotten(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
+		order := simtest.SlotOrder(l.Node(1))
 		client := simtest.WatchClient(t, l, nil, order[4], order[0])
 		defer client.Close()
 		h, err := client.Acquire(simtest.Soon(t), "fast/job")
@@ -263,7 +195,7 @@ func TestFrozenDormantClientIsForgotten(t *testing.T) {
 // The owner still has the connection of a frozen client, and must not take its silence for dormancy.
 func TestFrozenHolderIsNotDormant(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
+		order := simtest.SlotOrder(l.Node(1))
 		client := simtest.WatchClient(t, l, nil, order[4], order[0])
 		defer client.Close()
 		simtest.Acquired(t, client.Node, "fast/job")

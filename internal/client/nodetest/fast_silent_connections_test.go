@@ -13,7 +13,6 @@ import (
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/lab"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
@@ -80,13 +79,13 @@ func TestFastHoldOutlivesSilentCarriers(t *testing.T) {
 	atEachPhase(t, func(t *testing.T, phase time.Duration) {
 		simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 			var nat natTable
-			order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
+			order := simtest.SlotOrder(l.Node(1))
 			client := nat.connect(t, l, order[4], order[3], order[2], order[1], order[0])
 			defer client.Close()
 			h, err := client.Acquire(simtest.Soon(t), "fast/job")
 			require.NoError(t, err)
 			requireOutlivesFlush(t, h, &nat, phase)
-			makeBusy(t, h) // now it has a connection to each replica
+			makeBusy(t, client) // now it is connected to the owner
 			requireOutlivesFlush(t, h, &nat, phase)
 		})
 	})
@@ -97,7 +96,7 @@ func TestFastHoldOutlivesSilentCarriersAmidCongestion(t *testing.T) {
 	atEachPhase(t, func(t *testing.T, phase time.Duration) {
 		simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 			var nat natTable
-			order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
+			order := simtest.SlotOrder(l.Node(1))
 			client := simtest.WatchClient(t, l, func(dial link.Dial) link.Dial {
 				return func(ctx context.Context) (link.Stream, error) { return nat.track(dial(ctx)) }
 			}, order[4], order[3], order[2], order[1], order[0])
@@ -138,7 +137,7 @@ func TestUnheardGrantOutlivesASilentLink(t *testing.T) {
 	for _, trip := range []time.Duration{0, 100 * time.Millisecond, 400 * time.Millisecond} {
 		simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 			var nat natTable
-			order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
+			order := simtest.SlotOrder(l.Node(1))
 			client := simtest.WatchClient(t, l, func(dial link.Dial) link.Dial {
 				return func(ctx context.Context) (link.Stream, error) {
 					s, err := dial(ctx)
@@ -166,7 +165,7 @@ func TestFastHoldOutlivesASilentTrunk(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var nat natTable
 			nodes := simtest.NewLog(1, 5).OpenAllWrapped(t, func(h raft.Host) raft.Host { return natHost{h, &nat} })
-			order := simtest.SlotOrder(nodes[1], shard.SlotOf("fast/job"))
+			order := simtest.SlotOrder(nodes[1])
 			h, err := nodes[order[4]].Acquire(simtest.Soon(t), "fast/job")
 			require.NoError(t, err)
 			requireOutlivesFlush(t, h, &nat, phase)
@@ -178,7 +177,7 @@ func TestFastHoldOutlivesASilentTrunk(t *testing.T) {
 func TestShortReadsLeaveASilentLink(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		var nat natTable
-		order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
+		order := simtest.SlotOrder(l.Node(1))
 		client := nat.connect(t, l, order[4], order[0])
 		defer client.Close()
 		h, err := client.Acquire(simtest.Soon(t), "fast/job")

@@ -49,7 +49,7 @@ func TestLocalLeaseCountsFromBeforeTheRenewal(t *testing.T) {
 // A client's TTL may be much longer than the lease under which the owner holds the slot. The client must stop with the owner.
 func TestFastHoldEndsWithTheLeaseOfItsOwner(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		owner := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))[0]
+		owner := simtest.SlotOrder(l.Node(1))[0]
 		l.Way.SetReachable(owner)
 		c, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{SessionTTL: time.Minute}, l.Dial)
 		require.NoError(t, err)

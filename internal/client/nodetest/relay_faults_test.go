@@ -31,13 +31,11 @@ func TestQuietClientOutlivesItsRelay(t *testing.T) {
 						defer client.Close()
 						client.Way.SetFaults(simtest.Slow(2 * time.Millisecond))
 						var holds []*quorumlock.Hold
-						var slots []int
 						for slot := range shard.Slots {
-							if owner := simtest.SlotOrder(l.Node(1), slot)[0]; owner != 5 && (owner != 4 || fault != "frozen with the next") {
-								slots, holds = append(slots, slot), append(holds, simtest.Acquired(t, client.Node, simtest.NameInSlot(slot, 0)))
-								simtest.Elapse(170 * time.Millisecond)
-							}
+							holds = append(holds, simtest.Acquired(t, client.Node, simtest.NameInSlot(slot, 0)))
+							simtest.Elapse(170 * time.Millisecond)
 						}
+						require.EqualValues(t, 2, simtest.SlotOwner(l.Node(1), 0))
 						simtest.Elapse(3*time.Second + time.Duration(phase)*270*time.Millisecond)
 						switch fault {
 						case "closed":
@@ -56,7 +54,7 @@ func TestQuietClientOutlivesItsRelay(t *testing.T) {
 						}
 						var callers sync.WaitGroup
 						for i := range calls {
-							callers.Go(func() { _, _ = client.Acquire(simtest.Soon(t), simtest.NameInSlot(slots[i%len(slots)], 1+i)) })
+							callers.Go(func() { _, _ = client.Acquire(simtest.Soon(t), simtest.NameInSlot(i, 1+i)) })
 						}
 						assert.Positive(t, simtest.LeastRemaining(holds, quorumlock.DefaultSessionTTL))
 						callers.Wait()
@@ -111,7 +109,7 @@ func TestQuietClientOutlivesARelayThatCannotReachTheOwner(t *testing.T) {
 					l.Serving.Wait()
 				}()
 				simtest.AwaitReady(t, nodes)
-				order := simtest.SlotOrder(l.Node(1), shard.SlotOf("fast/job"))
+				order := simtest.SlotOrder(l.Node(1))
 				client := simtest.WatchClient(t, l, nil, order[4], order[3], order[2], order[1], order[0])
 				defer client.Close()
 				client.Way.SetFaults(simtest.Slow(trip))

@@ -25,7 +25,8 @@ import (
 // failoverLimit is how long a client may stay with a silent replica.
 const failoverLimit = 4 * quorumlock.DefaultElectionTimeout
 
-// An idleCluster is five replicas over a simulated log, in which each slot has an owner.
+// An idleCluster is five replicas over a simulated log, in which each slot has an owner. The owners differ, as they may for a
+// while after a failed handover.
 type idleCluster struct {
 	t      *testing.T
 	sim    *simtest.Sim
@@ -45,11 +46,12 @@ func inIdleCluster(t *testing.T, latency time.Duration, test func(t *testing.T, 
 			c.links.Serving.Wait()
 		})
 		simtest.AwaitReady(t, nodes)
+		for slot := range shard.Slots {
+			c.owners = append(c.owners, uint64(slot%5+1))
+			simtest.TakeSlot(t, nodes[c.owners[slot]], slot)
+		}
 		releaseAll(t, holdInEachSlot(t, nodes[1]))
 		synctest.Wait()
-		for slot := range shard.Slots {
-			c.owners = append(c.owners, simtest.SlotOwner(nodes[1], slot))
-		}
 		test(t, c)
 	})
 }
@@ -147,9 +149,7 @@ func TestIdleClientLeavesADeadOwner(t *testing.T) {
 		leader := c.leader()
 		slot, owner := c.slotNotOf(leader)
 		client, _ := c.connect(leader, quorumlock.Options{}, nil)
-		holds := holdInEachSlot(t, client)
-		makeBusy(t, holds...) // now it has a connection to each owner
-		releaseAll(t, holds)
+		releaseAll(t, holdInEachSlot(t, client))
 		simtest.Elapse(2 * time.Second)
 		c.freeze(owner)
 		name := simtest.NameInSlot(slot, 0)
@@ -162,7 +162,7 @@ func TestIdleClientLeavesADeadOwner(t *testing.T) {
 }
 
 func TestFrozenOwnerCostsNoLockInOtherSlots(t *testing.T) {
-	for _, path := range []string{"relayed", "direct", "relayed by the frozen owner"} {
+	for _, path := range []string{"relayed", "relayed by the frozen owner"} {
 		t.Run(path, func(t *testing.T) {
 			inIdleCluster(t, 0, func(t *testing.T, c *idleCluster) {
 				at := c.leader()
@@ -177,9 +177,6 @@ func TestFrozenOwnerCostsNoLockInOtherSlots(t *testing.T) {
 						h, err := client.Acquire(simtest.Soon(t), simtest.NameInSlot(slot, i))
 						require.NoError(t, err)
 						holds = append(holds, h)
-					}
-					if path == "direct" {
-						makeBusy(t, holds[i*shard.Slots:]...)
 					}
 					simtest.Elapse(300 * time.Millisecond)
 				}
@@ -204,8 +201,6 @@ func TestEachSlotGetsPastSilentRelays(t *testing.T) {
 				client, err := simtest.ConnectClient(simtest.Soon(t), quorumlock.Options{}, link.Route{
 					Addresses: func() int { return 5 },
 					Dial:      way.Dial,
-					// This is what a slot sees of a shared rotation if other slots take all the good turns.
-					DialSlot: way.NewDial(silent...),
 					NewDialSlot: func() link.Dial {
 						rotations.Add(1)
 						return way.NewDial(1, 2, 3, 4, 5)

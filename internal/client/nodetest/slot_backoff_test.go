@@ -94,7 +94,7 @@ func TestStarvedReplicaRetriesItsFirstLinkAtOnce(t *testing.T) {
 		})
 		simtest.AwaitReady(t, nodes)
 		simtest.Elapse(3 * time.Second)
-		order := simtest.SlotOrder(nodes[1], 0)
+		order := simtest.SlotOrder(nodes[1])
 		simtest.Acquired(t, nodes[order[0]], simtest.NameInSlot(0, 1))
 
 		tap.refuseDials.Store(true)
@@ -107,7 +107,7 @@ func TestStarvedReplicaRetriesItsFirstLinkAtOnce(t *testing.T) {
 
 func TestNoBackoffAfterTheWelcomeOfANewTable(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		order := simtest.SlotOrder(l.Node(1), 0)
+		order := simtest.SlotOrder(l.Node(1))
 		var mu sync.Mutex
 		var welcomes []time.Time
 		c, err := simtest.OpenClient(simtest.Soon(t), quorumlock.Options{}, rewriting(func(frame []byte) []byte {

@@ -138,7 +138,7 @@ func TestSlowOpenLeavesEnoughOfTheFirstLease(t *testing.T) {
 
 func TestShutdownAfterAnUnansweredOpen(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
-		order := simtest.SlotOrder(l.Node(1), 0)
+		order := simtest.SlotOrder(l.Node(1))
 		c := simtest.WatchClient(t, l, nil, order[4])
 		defer c.Close()
 		simtest.Acquired(t, l.Node(order[0]), simtest.NameInSlot(0, 1))

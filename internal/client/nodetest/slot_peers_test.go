@@ -68,7 +68,7 @@ func withPeerTap(t *testing.T, test func(t *testing.T, l *simtest.Links, tap *pe
 		nodes := simtest.NewLog(1, 5).OpenAllWrapped(t, func(h raft.Host) raft.Host { return tappedHost{h, tap} })
 		simtest.AwaitReady(t, nodes)
 		synctest.Wait()
-		test(t, simtest.NewLinks(nodes), tap, simtest.SlotOrder(nodes[1], 0))
+		test(t, simtest.NewLinks(nodes), tap, simtest.SlotOrder(nodes[1]))
 	})
 }
 

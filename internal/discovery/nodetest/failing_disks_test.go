@@ -68,7 +68,9 @@ func TestInstanceVotesAgainAfterADiskFailure(t *testing.T) {
 func TestInstanceSurvivesAFailedWriteOfItsPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := testcluster.New(t, testcluster.Discover(3)).Up()
-		victim := d.Voters()[1]
+		followers := d.Voters()[1:]
+		followers[0].Hold("fast/first")
+		victim := followers[slotsOwnedBy(followers[0])] // the failure of the owner's replica would lose the fast lock
 		requireHeld := holdBoth(victim)
 		file := filepath.Join(victim.Options.Dir, "hosted-replica", "peers.json")
 		require.NoError(t, os.Remove(file))

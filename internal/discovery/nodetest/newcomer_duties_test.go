@@ -102,22 +102,13 @@ func TestFailingNewcomersCostNoLockOfEitherTier(t *testing.T) {
 func TestNewcomerOwnsSlotsOnlyOnceProven(t *testing.T) {
 	testenv.SkipSlow(t)
 	synctest.Test(t, func(t *testing.T) {
-		d := testcluster.New(t, testcluster.Discover(2)).Up()
-		owner := d.Voters()[0]
-		requireHeld := holdInEverySlot(t, owner)
-		time.Sleep(20 * time.Second) // so that the owner tries to rebalance while the next instance is a newcomer
-		newcomer := d.Add(1)[0]
-		for range 110 {
-			time.Sleep(500 * time.Millisecond)
-			require.Zero(t, slotsOwnedBy(newcomer))
-		}
-		testenv.Await(t, 5*time.Minute, func() error {
-			if slotsOwnedBy(newcomer) == 0 {
-				return fmt.Errorf("%s owns no slot", newcomer.Name)
-			}
-			return nil
-		})
-		requireHeld()
+		_, old, newcomers := withNewcomers(t, 1, 2) // only the newcomers are followers, which are otherwise preferred
+		hold := old[0].Hold("fast/job")
+		require.Zero(t, slotsOwnedBy(newcomers...))
+		require.NoError(t, hold.Release(testenv.Within(t, time.Minute)))
+		time.Sleep(3 * time.Minute) // the idle slot becomes vacant
+		old[0].Hold("fast/job")
+		require.Equal(t, 1, slotsOwnedBy(newcomers...))
 	})
 }
 

@@ -26,7 +26,7 @@ func TestAbandonedHandoverGivesNoSecondHolder(t *testing.T) {
 		t.Run(commits, func(t *testing.T) {
 			inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 				require.NoError(t, x.hold.Release(x.ctx))
-				o, target := x.slotAt(1), simtest.SlotOrder(x.nodes[1], x.slot)[1]
+				o, target := x.slotAt(1), simtest.SlotOrder(x.nodes[1])[1]
 				others := slices.DeleteFunc([]uint64{2, 3, 4, 5}, func(id uint64) bool { return id == target })
 				links := simtest.NewLinks(map[uint64]*quorumlock.Node{1: x.nodes[1]})
 				route := links.NewRoute(1)

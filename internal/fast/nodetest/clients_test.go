@@ -55,7 +55,7 @@ func TestClientsKeepToTheirSlot(t *testing.T) {
 func TestPausedSlotDelaysNoOtherStream(t *testing.T) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, client func() *quorumlock.Node) {
 		ctx, slot := simtest.Soon(t), shard.SlotOf("fast/job")
-		owner := simtest.SlotOrder(l.Nodes[1], slot)[0]
+		owner := simtest.SlotOrder(l.Nodes[1])[0]
 		l.Way.SetReachable(owner)
 		_, err := l.Nodes[owner].Describe(ctx, "fast/job")
 		require.NoError(t, err)

@@ -105,10 +105,7 @@ func TestFastLockDelayOutlastsCloseAndRestart(t *testing.T) {
 // An Acquire waits for the slot's next owner while its session is closed.
 func TestFastHostedLockIsNotGrantedAfterCloseSession(t *testing.T) {
 	simtest.RunService(t, 1, func(s *simtest.Service) {
-		name := "fast/0"
-		for i := 1; simtest.SlotOrder(s.Nodes[1], shard.SlotOf(name))[0] == 1; i++ {
-			name = fmt.Sprint("fast/", i)
-		}
+		const name = "fast/0"
 		require.NoError(s.T, s.Hold(name).Release(s.Ctx))
 		id := s.Session("worker", true)
 		via, owner := s.Bystander(name)

@@ -2,7 +2,6 @@ package fast_test
 
 import (
 	"context"
-	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,67 +9,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
-	"github.com/quorumlock/quorumlock/internal/pkg/limits"
-	"github.com/quorumlock/quorumlock/internal/pkg/shard"
-	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
-// A machine is off, and connections to it do not even fail. Slots move past it, and new ones find another owner soon.
+// A machine is off, and connections to it do not even fail. Slots move past it.
 func TestFastSlotsMovePastTheSilent(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
-		order := simtest.SlotOrder(x.nodes[1], x.slot)
+		order := simtest.SlotOrder(x.nodes[1])
 		x.Alter(func() { x.Dark = order[1] })
 		require.NoError(t, x.nodes[1].Shutdown(x.ctx))
 		require.NoError(t, x.hold.Validate(x.ctx))
 		synctest.Wait()
 		require.Equal(t, order[2], simtest.SlotOwner(x.nodes[5], x.slot))
-		for i := 0; ; i++ {
-			name, n := fmt.Sprint("fast/", i, "/"), x.nodes[order[3]]
-			if slot := shard.SlotOf(name); simtest.SlotOwner(n, slot) == 0 && simtest.SlotOrder(n, slot)[0] == order[1] {
-				from := time.Now()
-				_, err := n.Acquire(x.ctx, name)
-				require.NoError(t, err)
-				require.Less(t, time.Since(from), 2*protocol.HandshakeTimeout(0))
-				break
-			}
-		}
-	})
-}
-
-// A replica shuts down and returns. In time it has its slots again, and who holds something notices nothing.
-func TestFastSlotsReturn(t *testing.T) {
-	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
-		owners := func() (owners [shard.Slots]uint64) {
-			synctest.Wait() // the log has come to replica 4
-			for slot := range owners {
-				owners[slot] = simtest.SlotOwner(x.nodes[4], slot)
-			}
-			return owners
-		}
-		var holds []*quorumlock.Hold
-		for i := range 40 {
-			h, err := x.nodes[4].Acquire(x.ctx, fmt.Sprint("fast/", i, "/"))
-			require.NoError(t, err)
-			holds = append(holds, h)
-		}
-		before := owners()
-		require.NotContains(t, before, uint64(0))
-		require.NoError(t, x.nodes[1].Shutdown(x.ctx))
-		require.NotContains(t, owners(), uint64(1))
-		x.nodes[1] = x.Open(t, x.options[1])
-		require.NoError(t, x.nodes[1].Ready(x.ctx))
-		simtest.Elapse(limits.SlotIdleElectionTimeouts * quorumlock.DefaultElectionTimeout * 9 / 10)
-		require.NotContains(t, owners(), uint64(1), "it may be about to stop again")
-		simtest.Elapse(shard.Slots * limits.SlotIdleElectionTimeouts * quorumlock.DefaultElectionTimeout)
-		require.Equal(t, before, owners())
-		ctx := simtest.Soon(x.t)
-		for _, h := range append(holds, x.hold) {
-			require.NoError(t, h.Validate(ctx))
-			_, err := x.nodes[5].TryAcquire(ctx, h.Name())
-			require.ErrorIs(t, err, quorumlock.ErrHeld)
-			require.NoError(t, h.Release(ctx))
-		}
 	})
 }
 

@@ -127,7 +127,7 @@ func TestFastLossHasItsCause(t *testing.T) {
 			}
 			return h.Err().Error()
 		}
-		owner := simtest.SlotOrder(l.Nodes[1], shard.SlotOf("fast/a"))[0]
+		owner := simtest.SlotOrder(l.Nodes[1])[0]
 		other := owner%5 + 1
 		l.Cut(other)
 		var holds []*quorumlock.Hold
@@ -298,7 +298,7 @@ func TestFastTierOfHostedSessions(t *testing.T) {
 		synctest.Wait()
 		owner := simtest.SlotOwner(l.Nodes[1], shard.SlotOf("fast/long"))
 		if owner == 0 {
-			owner = simtest.SlotOrder(l.Nodes[1], shard.SlotOf("fast/long"))[0]
+			owner = simtest.SlotOrder(l.Nodes[1])[0]
 		}
 		asked := time.Now()
 		g, err = at(owner).Acquire(ctx, long, "fast/long", 0, simtest.Plain)

@@ -47,17 +47,11 @@ func inFastSim(t *testing.T, set func(o *quorumlock.Options), test func(x *fastS
 		options[o.ReplicaID] = *o
 	}, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node, _ func(time.Duration)) {
 		x := &fastSim{Sim: s, t: t, ctx: simtest.Soon(t), nodes: nodes, options: options}
-		for i := 0; ; i++ {
-			name := fmt.Sprint("fast/", i)
-			if x.slot = shard.SlotOf(name); simtest.SlotOrder(nodes[1], x.slot)[0] != 1 {
-				continue
-			}
-			var err error
-			x.hold, err = nodes[4].Acquire(x.ctx, name)
-			require.NoError(t, err)
-			require.EqualValues(t, 1, simtest.SlotOwner(nodes[1], x.slot))
-			break
-		}
+		const name = "fast/0"
+		x.slot = shard.SlotOf(name)
+		simtest.TakeSlot(t, nodes[1], x.slot)
+		x.hold = simtest.Acquired(t, nodes[4], name)
+		require.EqualValues(t, 1, simtest.SlotOwner(nodes[1], x.slot))
 		synctest.Wait() // every replica knows the owner
 		test(x)
 	})

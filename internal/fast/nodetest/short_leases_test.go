@@ -3,7 +3,6 @@ package fast_test
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -15,7 +14,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/door"
 	"github.com/quorumlock/quorumlock/internal/fast"
 	"github.com/quorumlock/quorumlock/internal/link"
-	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testcluster"
@@ -36,14 +34,8 @@ func newDistantSlot(t *testing.T) distantSlot {
 	c := testcluster.New(t, testcluster.Members(5))
 	c.Each(func(n *testcluster.Node) { n.Host.SetRoundTrip(longRoundTrip) })
 	leader, _ := c.Up().Settle().Roles()
-	for slot := range shard.Slots {
-		order := simtest.SlotOrder(leader.Node, slot)
-		if !slices.Contains(order[:2], leader.Options.ReplicaID) {
-			return distantSlot{t: t, slot: slot, owner: c.Nodes[order[0]-1], next: c.Nodes[order[1]-1], relay: leader}
-		}
-	}
-	require.FailNow(t, "every slot prefers the leader")
-	return distantSlot{}
+	order := simtest.SlotOrder(leader.Node)
+	return distantSlot{t: t, owner: c.Nodes[order[0]-1], next: c.Nodes[order[1]-1], relay: leader}
 }
 
 // holdByLockService keeps a fast lock until stop ends. It renews the lock after half of each lease, as the manual says.

@@ -22,13 +22,11 @@ import (
 
 const electionTimeout = quorumlock.DefaultElectionTimeout
 
-// nameOfAnother returns a fast name whose slot goes to a replica that has no other part in the test.
+// nameOfAnother returns a fast name in another slot, and gives that slot to a replica that has no other part in the test.
 func (x *fastSim) nameOfAnother() (name string, owner uint64) {
-	for i := 0; owner != 2 && owner != 3; i++ {
-		name = fmt.Sprint("fast/other", i)
-		owner = simtest.SlotOrder(x.nodes[4], shard.SlotOf(name))[0]
-	}
-	return name, owner
+	slot := (x.slot + 1) % shard.Slots
+	simtest.TakeSlot(x.t, x.nodes[3], slot)
+	return simtest.NameInSlot(slot, 0), 3
 }
 
 // stillHeld checks that the hold outlasts the trust that any former owner has given.
@@ -96,7 +94,7 @@ func TestShutdownRetriesAHandOver(t *testing.T) {
 // The first target accepts the offer, and then hears nothing of the log.
 func TestShutdownSkipsAStuckTarget(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
-		stuck := simtest.SlotOrder(x.nodes[1], x.slot)[1]
+		stuck := simtest.SlotOrder(x.nodes[1])[1]
 		x.Alter(func() { x.Replicas[stuck].Paused = true })
 		require.NoError(t, x.nodes[1].Shutdown(x.ctx))
 		x.stillHeld()
@@ -133,7 +131,7 @@ func TestShutdownOfAllOwners(t *testing.T) {
 func TestShutdownAbandonsAHandoverWithoutAQuorum(t *testing.T) {
 	inFastSim(t, simtest.Unchanged, func(x *fastSim) {
 		require.NoError(t, x.hold.Release(x.ctx))
-		o, target := x.slotAt(1), simtest.SlotOrder(x.nodes[1], x.slot)[1]
+		o, target := x.slotAt(1), simtest.SlotOrder(x.nodes[1])[1]
 		require.True(t, o.Pause(x.ctx))
 		result := x.shutDown(1)
 		simtest.Elapse(electionTimeout / 10) // the target waits for the table

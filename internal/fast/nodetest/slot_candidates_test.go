@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -32,10 +33,9 @@ func TestVacantSlotPassesOverAFaultyCandidate(t *testing.T) {
 			t.Run(fmt.Sprint(name, "/", c.clients, "/", len(c.addresses)), func(t *testing.T) {
 				simtest.RunWithClients(t, func(t *testing.T, s *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 					s.Alter(func() { s.Lead(3) })
-					slot := 0
-					for simtest.SlotOrder(l.Node(2), slot)[0] != 1 {
-						slot++
-					}
+					simtest.TakeSlot(t, l.Node(1), 1)
+					synctest.Wait()
+					const slot = 0
 					var crowd []*simtest.WatchedClient
 					for range c.clients {
 						client := simtest.WatchClient(t, l, nil, c.addresses...)
@@ -70,7 +70,7 @@ func TestIdleSlotReturnsToItsPreferredOwner(t *testing.T) {
 			require.Zero(t, simtest.SlotOwner(nodes[2], slot))
 			hold := simtest.Acquired(t, nodes[2], name)
 			simtest.Elapse(time.Second)
-			require.Equal(t, simtest.SlotOrder(nodes[2], slot)[0], simtest.SlotOwner(nodes[2], slot), "use %d", use)
+			require.Equal(t, simtest.SlotOrder(nodes[2])[0], simtest.SlotOwner(nodes[2], slot), "use %d", use)
 			require.NoError(t, hold.Release(simtest.Soon(t)))
 			simtest.Elapse(200 * quorumlock.DefaultElectionTimeout)
 		}
@@ -98,7 +98,7 @@ func TestCrowdLeavesSlotsToTheirPreferredOwners(t *testing.T) {
 		}
 		callers.Wait()
 		for slot := range shard.Slots {
-			assert.Equal(t, simtest.SlotOrder(l.Node(2), slot)[0], simtest.SlotOwner(l.Node(2), slot), "slot %d", slot)
+			assert.Equal(t, simtest.SlotOrder(l.Node(2))[0], simtest.SlotOwner(l.Node(2), slot), "slot %d", slot)
 		}
 	})
 }

@@ -1,7 +1,6 @@
 package fast_test
 
 import (
-	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/fencing"
-	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
@@ -58,45 +56,20 @@ func TestFastTier(t *testing.T) {
 func TestFastOwnerDies(t *testing.T) {
 	simtest.Run(t, func(t *testing.T, s *simtest.Sim, nodes map[uint64]*quorumlock.Node) {
 		ctx := simtest.Soon(t)
-		holds := make(map[int]*quorumlock.Hold) // by slot
-		for i := 0; len(holds) < shard.Slots; i++ {
-			name := fmt.Sprint("fast/", i)
-			if holds[shard.SlotOf(name)] != nil {
-				continue
-			}
-			h, err := nodes[1].Acquire(ctx, name)
-			require.NoError(t, err)
-			holds[shard.SlotOf(name)] = h
-		}
-		synctest.Wait() // the log has come to replica 1
-		var dead uint64
-		for slot := range shard.Slots {
-			if id := simtest.SlotOwner(nodes[1], slot); id != 1 {
-				dead = id
-			}
-		}
-		require.NotZero(t, dead)
-		died := time.Now()
+		const dead = 2
+		simtest.TakeSlot(t, nodes[dead], 0)
+		holds := holdInEachSlot(t, nodes[1])
+		requireOneOwner(t, dead, holds, nodes[3])
 		s.Cut(dead) // and it goes on to serve itself, as long as it may
-		lost := 0
-		for slot, h := range holds {
-			if simtest.SlotOwner(nodes[1], slot) != dead {
-				continue
-			}
-			lost++
+		var successors []*quorumlock.Hold
+		for _, h := range holds {
 			next, err := nodes[3].Acquire(ctx, h.Name())
 			require.NoError(t, err)
 			require.ErrorIs(t, h.Err(), quorumlock.ErrLost)
 			require.Greater(t, next.Token(), h.Token())
-			t.Logf("slot %d: granted again after %v", slot, time.Since(died))
+			successors = append(successors, next)
 		}
-		require.NotZero(t, lost)
-		for slot, h := range holds {
-			if owner := simtest.SlotOwner(nodes[1], slot); !errors.Is(h.Err(), quorumlock.ErrLost) {
-				require.NotEqual(t, dead, owner)
-				require.NoError(t, h.Release(ctx))
-			}
-		}
+		requireOneOwner(t, simtest.SlotOwner(nodes[3], 0), successors, nodes[4])
 	})
 }
 

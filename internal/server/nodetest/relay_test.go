@@ -40,7 +40,7 @@ func (l *slowLink) Close() {
 func getRefusedThroughRelay(t *testing.T, l *simtest.Links, sendTime time.Duration) link.Stream {
 	require.NoError(t, simtest.Acquired(t, l.Node(1), simtest.NameInSlot(0, 0)).Release(simtest.Soon(t))) // so that the slot has an owner
 	synctest.Wait()
-	relay := door.Core(l.Node(simtest.SlotOrder(l.Node(1), 0)[1]))
+	relay := door.Core(l.Node(simtest.SlotOrder(l.Node(1))[1]))
 	client, server := link.Pipe()
 	go func() {
 		_ = relay.Serve(t.Context(), &link.Caller{MaxClients: 10}, &slowLink{server, sendTime, make(chan struct{})})

@@ -2,6 +2,8 @@ package server_test
 
 import (
 	"context"
+	"crypto/rand"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"testing"
@@ -33,9 +35,16 @@ func newRawOpener(t *testing.T, l *simtest.Links, replica uint64) rawOpener {
 	l.Cut(replica)
 	s, err := l.Dial(t.Context())
 	require.NoError(t, err)
-	require.NoError(t, s.Send(protocol.JSONFrame(protocol.FrameMux, protocol.SlotHello{})))
+	hello := protocol.Hello{Secret: []byte(rand.Text() + rand.Text())[:sha256.Size], TTL: time.Minute, Level: wire.Version, Revision: protocol.Revision}
+	require.NoError(t, s.Send(protocol.JSONFrame(protocol.FrameHello, hello)))
 	conn := mux.New(mux.Config{Send: s.Send, Close: s.Close, MaxUnread: 1 << 20, Go: func(f func()) bool { go f(); return true }})
-	go conn.Serve(t.Context(), s.Receive)
+	go conn.Serve(t.Context(), func() ([]byte, error) {
+		for {
+			if frame, err := s.Receive(); err != nil || protocol.IsStreamsFrame(frame) {
+				return frame, err
+			}
+		}
+	})
 	return rawOpener{t, conn}
 }
 
@@ -107,7 +116,7 @@ func TestOpenIsSubjectToQuotasAndAuthorize(t *testing.T) {
 			t.Run(name+" at the "+role, func(t *testing.T) {
 				simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 					l.Caller.Quotas, l.Caller.Authorize = caller.Quotas, caller.Authorize
-					o := newRawOpener(t, l, simtest.SlotOrder(l.Node(1), 0)[rank])
+					o := newRawOpener(t, l, simtest.SlotOrder(l.Node(1))[rank])
 					s := o.send(slotOpen(0).Frame(), provisionalBatch(1, names[:2]...))
 					require.True(t, s.TrySendDeferrable(provisionalBatch(2, names[2]), 0))
 					simtest.Elapse(200 * time.Millisecond)
@@ -126,7 +135,7 @@ func TestOwnerAndRelayReportTheirQueueingDelay(t *testing.T) {
 		simtest.RunWithAddressBook(t, fmt.Sprint(relays, " relays"), func(t *testing.T, b *simtest.AddressBook) {
 			l := simtest.NewLinks(b.Cluster(func(o *quorumlock.Options) { probe.InstallSchedulingDelay(o, func() time.Duration { return each }) }))
 			defer l.Cut()
-			s := newRawOpener(t, l, simtest.SlotOrder(l.Node(1), 0)[relays]).send(slotOpen(0).Frame(), provisionalBatch(1))
+			s := newRawOpener(t, l, simtest.SlotOrder(l.Node(1))[relays]).send(slotOpen(0).Frame(), provisionalBatch(1))
 			for {
 				frame, err := s.Receive()
 				require.NoError(t, err)

@@ -3,6 +3,7 @@ package scenarios
 import (
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -246,23 +247,19 @@ func TestLeaderWithASlowDiskHandsOver(t *testing.T) {
 
 func TestStarvedOwnerHandsOverItsSlots(t *testing.T) {
 	inStarvedSim(t, func(t *testing.T, x *starvedSim) {
-		const rebalancing = (shard.Slots + 2) * limits.SlotIdleElectionTimeouts * quorumlock.DefaultElectionTimeout
 		holds := x.holdInAllSlots()
-		before := x.owners()
-		owner := before[0]
+		owner := x.owners()[0]
 		x.starve(busyDelay, owner)
 		simtest.Elapse(reaction)
-		require.NotContains(t, x.owners(), owner)
+		after := x.owners()
+		require.NotEqual(t, owner, after[0])
+		require.Equal(t, slices.Repeat(after[:1], shard.Slots), after[:])
 		if testenv.Short(t) {
-			return // the rest simulates many minutes
+			return // the rest simulates minutes
 		}
-		handed := strings.Count(x.logs[owner].String(), "owns a slot")
-		require.Positive(t, handed)
-		simtest.Elapse(rebalancing)
-		require.Equal(t, handed, strings.Count(x.logs[owner].String(), "owns a slot"), "none is given back while it is slow")
 		x.starve(0)
-		simtest.Elapse(rebalancing)
-		require.Equal(t, before, x.owners())
+		simtest.Elapse(4 * limits.SlotIdleElectionTimeouts * quorumlock.DefaultElectionTimeout)
+		require.Equal(t, after, x.owners(), "the tier does not return")
 		for _, h := range holds {
 			require.NoError(t, h.Validate(simtest.Soon(t)))
 		}
@@ -271,7 +268,7 @@ func TestStarvedOwnerHandsOverItsSlots(t *testing.T) {
 
 func TestStarvedReplicaIsNoFirstOwner(t *testing.T) {
 	inStarvedSim(t, func(t *testing.T, x *starvedSim) {
-		first := simtest.SlotOrder(x.nodes[4], 0)[0]
+		first := simtest.SlotOrder(x.nodes[4])[0]
 		x.starve(busyDelay, first)
 		simtest.Elapse(reaction)
 		x.holdInAllSlots()

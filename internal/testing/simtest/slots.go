@@ -2,8 +2,9 @@ package simtest
 
 import (
 	"fmt"
-	"maps"
-	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/fast"
@@ -29,10 +30,13 @@ func SlotSession(n *quorumlock.Node, slot int) (owner sessions.ID) {
 func SlotOwner(n *quorumlock.Node, slot int) uint64 { return SlotSession(n, slot).Replica }
 
 // SlotOrder returns in which order the replicas that have not shut down are asked to own a slot.
-func SlotOrder(n *quorumlock.Node, slot int) []uint64 {
-	departed := probe.Host(n).LeftGracefully()
-	ids := slices.SortedFunc(maps.Keys(probe.Engine(n, 0).Members()), func(a, b uint64) int { return fast.CompareOwners(slot, a, b) })
-	return slices.DeleteFunc(ids, func(id uint64) bool { return departed[id] })
+func SlotOrder(n *quorumlock.Node) []uint64 {
+	return fast.ProbeRankedReplicas(probe.Parts(n).SlotOwner)
+}
+
+// TakeSlot makes a replica the owner of a vacant slot. The slots that are used later follow it there.
+func TakeSlot(t *testing.T, n *quorumlock.Node, slot int) {
+	require.NoError(t, fast.ProbeAcquireSlot(probe.Parts(n).SlotOwner, slot))
 }
 
 // NameInSlot returns the i-th name of a slot.

@@ -24,23 +24,39 @@ type WatchedClient struct {
 // WatchClient connects a client that has the addresses of some replicas, and begins at the first. The caller closes it.
 func WatchClient(t *testing.T, l *Links, wrap func(link.Dial) link.Dial, addresses ...uint64) *WatchedClient {
 	c := &WatchedClient{Way: l.NewRoute(addresses...)}
-	route := link.Route{Dial: c.dial, Addresses: func() int { return len(addresses) }}
+	route := link.Route{Dial: c.watch(c.Way.Dial), Addresses: func() int { return len(addresses) }}
 	if wrap != nil {
-		route.Dial = wrap(c.dial)
+		route.Dial = wrap(route.Dial)
 	}
+	return c.connect(t, route)
+}
+
+// WatchClientVia is WatchClient for a route whose dials are those of way.
+func WatchClientVia(t *testing.T, way *lab.Route, route link.Route) *WatchedClient {
+	c := &WatchedClient{Way: way}
+	route.Dial = c.watch(route.Dial)
+	if newDial := route.NewDialSlot; newDial != nil {
+		route.NewDialSlot = func() link.Dial { return c.watch(newDial()) }
+	}
+	return c.connect(t, route)
+}
+
+func (c *WatchedClient) connect(t *testing.T, route link.Route) *WatchedClient {
 	var err error
 	c.Node, err = ConnectClient(Soon(t), quorumlock.Options{}, route)
 	require.NoError(t, err)
 	return c
 }
 
-func (c *WatchedClient) dial(ctx context.Context) (link.Stream, error) {
-	s, err := c.Way.Dial(ctx)
-	if c.Dials.Add(1); err != nil {
-		return nil, err
+func (c *WatchedClient) watch(dial link.Dial) link.Dial {
+	return func(ctx context.Context) (link.Stream, error) {
+		s, err := dial(ctx)
+		if c.Dials.Add(1); err != nil {
+			return nil, err
+		}
+		c.Open.Add(1)
+		return watchedStream{s, c, sync.OnceFunc(func() { c.Open.Add(-1) })}, nil
 	}
-	c.Open.Add(1)
-	return watchedStream{s, c, sync.OnceFunc(func() { c.Open.Add(-1) })}, nil
 }
 
 // Close also ends the links at the replicas, which a fault may keep from hearing of it.

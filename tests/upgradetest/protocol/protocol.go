@@ -15,8 +15,9 @@ type Replica struct {
 	IsTemporary     bool // the instance has no Options.Dir, and its temporary directory is below Dir
 	Groups          int
 	TTL             time.Duration
-	SnapshotEntries uint64 // 0 for the default
-	ClientAddress   string // where it serves clients, if its release can
+	ElectionTimeout time.Duration // 0 for a short one
+	SnapshotEntries uint64        // 0 for the default
+	ClientAddress   string        // where it serves clients, if its release can
 	Auth            Auth
 }
 

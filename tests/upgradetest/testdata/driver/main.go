@@ -51,6 +51,9 @@ func (d *Driver) Open(r protocol.Replica, _ *protocol.None) (err error) {
 		Dir: r.Dir, Restore: r.Restore, Groups: r.Groups,
 		SessionTTL: r.TTL, ElectionTimeout: 400 * time.Millisecond, Logger: slog.Default(),
 	}
+	if r.ElectionTimeout != 0 {
+		options.ElectionTimeout = r.ElectionTimeout
+	}
 	if len(r.Peers) > 0 {
 		usePeers(&options, r.Peers)
 	}

@@ -1,0 +1,58 @@
+package fast_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorumlock/quorumlock"
+	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
+)
+
+// withCrowdAtTheOwner runs a test in which a hundred clients are linked to the owner, and hold a lock in each slot.
+func withCrowdAtTheOwner(t *testing.T, test func(t *testing.T, l *simtest.Links, owner *quorumlock.Node)) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		order := simtest.SlotOrder(l.Node(1))
+		var holds []*quorumlock.Hold
+		for i := range 100 {
+			client := simtest.WatchClient(t, l, nil, order...)
+			defer client.Close()
+			for slot := range shard.Slots {
+				holds = append(holds, simtest.Acquired(t, client.Node, simtest.NameInSlot(slot, i)))
+			}
+		}
+		test(t, l, l.Node(order[0]))
+		require.Positive(t, simtest.LeastRemaining(holds, quorumlock.DefaultSessionTTL/2))
+	})
+}
+
+// Simulated handshakes take no time, so the test counts them. Real ones would outlast the leases if they all came at once.
+func TestShutdownSpacesOutTheReconnects(t *testing.T) {
+	withCrowdAtTheOwner(t, func(t *testing.T, l *simtest.Links, owner *quorumlock.Node) {
+		stopped := make(chan error, 1)
+		go func() { stopped <- owner.Shutdown(simtest.Soon(t)) }()
+		slots, links := shard.Slots, owner.Stats().Links
+		for len(stopped) == 0 {
+			simtest.Elapse(50 * time.Millisecond)
+			now := owner.Stats()
+			assert.LessOrEqual(t, slots-now.SlotsOwned, 4)
+			assert.LessOrEqual(t, links-now.Links, 30)
+			slots, links = now.SlotsOwned, now.Links
+		}
+		require.NoError(t, <-stopped)
+	})
+}
+
+func TestSpacingLeavesHalfOfAShutdownsTime(t *testing.T) {
+	withCrowdAtTheOwner(t, func(t *testing.T, _ *simtest.Links, owner *quorumlock.Node) {
+		const limit = 200 * time.Millisecond
+		ctx, cancel := context.WithTimeout(t.Context(), limit)
+		defer cancel()
+		require.NoError(t, owner.Shutdown(ctx))
+		require.NoError(t, ctx.Err())
+	})
+}
