@@ -38,15 +38,23 @@ type headline struct {
 
 type turnFunc func(context.Context) (map[string]float64, error)
 
-// A comparedValue is a value of a turn. It is better if lower, unless it is a rate.
+// A comparedValue is a value of a turn. It is better if lower, unless it is a rate or a share.
 type comparedValue struct {
 	name   string
 	suffix string // for the figure's name, if the turn has several
 	goal   *goal
 }
 
+// ratio divides this tree's value by the baseline's. It adds one to both counts of losses, which should be zero.
+func (v comparedValue) ratio(own, old float64) (_ float64, ok bool) {
+	if strings.HasSuffix(v.name, "_lost") {
+		own, old = own+1, old+1
+	}
+	return ratio(own, old, true /* measured */)
+}
+
 func (v comparedValue) isWorse(ratio float64) bool {
-	if strings.HasSuffix(v.name, "_per_s") {
+	if strings.HasSuffix(v.name, "_per_s") || strings.HasSuffix(v.name, "_share") {
 		return ratio < 1-tolerance
 	}
 	return ratio > 1+tolerance
@@ -103,7 +111,7 @@ func (b *bench) compareJob(ctx context.Context, job string, start headlineJob) e
 
 // treeIn returns a bench with the same plan and programs, which keeps its files in a subdirectory.
 func (b *bench) treeIn(dir string) *bench {
-	return &bench{plan: b.plan, dir: filepath.Join(b.dir, dir), built: b.built, about: make(map[string]string)}
+	return &bench{plan: b.plan, dir: filepath.Join(b.dir, dir), built: b.built, about: make(map[string]string), progress: b.progress}
 }
 
 // A turnSeries has the results of one tree's turns for one headline.
@@ -169,7 +177,7 @@ func compare(h headline, v comparedValue, own, old []map[string]float64) (f figu
 	var ratios, ownValues, oldValues []float64
 	for i := range own {
 		x, y := reading(own[i], v.name), reading(old[i], v.name)
-		if r, ok := ratio(x, y, true /* measured */); ok {
+		if r, ok := v.ratio(x, y); ok {
 			ratios = append(ratios, r)
 			ownValues = append(ownValues, x)
 			oldValues = append(oldValues, y)

@@ -33,7 +33,7 @@ func baselineSmoke(t *testing.T) {
 		require.Positive(t, f.value, name)
 	}
 	require.NotNil(t, b.rows.find(key{instancesJob, baselineName, 3, 0, oneLock}))
-	require.Len(t, b.rows.of(serviceJob), 1)
+	require.Len(t, b.rows.of(serviceJob), 3)
 }
 
 func TestFigureThatIsOverATenthWorseIsMarked(t *testing.T) {

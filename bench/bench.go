@@ -68,11 +68,11 @@ var jobs = []job{
 	{healingJob, (*bench).healing, false, "time until replicas that lost their disks vote again"},
 	{serviceJob, (*bench).service, false, "1,200 clients that hold two million locks: idle, at rising rates, overloaded, and while replicas are killed"},
 	{mixJob, (*bench).mix, false, "only the rising rates of service, in shorter offers, for tuning; left out if service runs"},
-	{holdJob, (*bench).hold, false, "CPU cost of 1,200 idle clients with 24 strict locks each, and then with 24 fast ones too"},
+	{holdJob, (*bench).hold, false, "CPU cost of 1,200 idle clients with 24 strict locks each, and then with 24 fast ones too; what they lose when the owner of the fast tier shuts down"},
 	{holdManyJob, (*bench).holdMany, false, "idle clients keep two million locks, of which 70 % are fast"},
 	{coldJob, (*bench).cold, false, "clients that all begin to use the fast tier at once, as after a deploy"},
 	{surgeJob, (*bench).surge, false, "300 clients that offer two and six times the peak rate"},
-	{burstJob, (*bench).burst, false, "1,200 clients in 60 processes overload the machine: from a cold start, while more connect (also with priority for the replicas), and while the leader dies"},
+	{burstJob, (*bench).burst, false, "1,200 clients in 60 processes overload the machine: from a cold start, while more connect (also with priority for the replicas), and while the leader or the owner of the fast tier dies"},
 	{zonesJob, (*bench).zones, false, "acquire latency with a round trip of 10 ms between the replicas"},
 	{busyJob, (*bench).busy, false, "recovery when the leader is starved of CPU or its disk is slow; how much starvation a holder survives"},
 }

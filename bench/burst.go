@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -23,6 +25,7 @@ var burstEvents = []struct{ name, event string }{
 	{"cold", coldStart},
 	{"connect", moreConnect},
 	{"death", leaderDies},
+	{"owner", ownerDies},
 	{"priority", connectWithPriority},
 }
 
@@ -30,13 +33,41 @@ func (b *bench) burst(ctx context.Context) {
 	if !b.has(quorumlockName) {
 		return
 	}
+	for _, e := range burstEvents {
+		b.burstEvent(ctx, e.name, e.event)
+	}
+}
+
+func (b *bench) burstEvent(ctx context.Context, name, event string) {
 	defer func(p plan) { b.plan = p }(b.plan)
 	b.plan.crowds = b.plan.burstCrowds
 	b.plan.clients -= b.plan.clients % b.plan.crowds
+	b.plan.replicasHavePriority = event == connectWithPriority
+	b.servicePhase(ctx, burstJob, name, func(ctx context.Context, c *cluster) error { return b.burstClients(ctx, c, event) })
+}
+
+// burstHeadlines has one turn for each event. A turn starts and ends its own processes, since those of the other tree would
+// take a part of the machine.
+func (b *bench) burstHeadlines(context.Context) (turns []headline, end func(), err error) {
 	for _, e := range burstEvents {
-		b.plan.replicasHavePriority = e.event == connectWithPriority
-		b.servicePhase(ctx, burstJob, e.name, func(ctx context.Context, c *cluster) error { return b.burstClients(ctx, c, e.event) })
+		where := amount{b.plan.burstRate, fastShare}.during(e.event)
+		turns = append(turns, headline{
+			name: "burst_" + e.name, what: where, row: row{Job: burstJob, Callers: b.plan.clients, Where: where}, rounds: 1,
+			values: []comparedValue{{name: "done_share", suffix: "_done"}, {name: "sessions_lost", suffix: "_lost"}},
+			turn: func(ctx context.Context) (map[string]float64, error) {
+				b.rows, b.missing = rows{}, nil
+				b.burstEvent(ctx, e.name, e.event)
+				if len(b.missing) > 0 {
+					return nil, errors.New(b.missing[0].Reason)
+				}
+				r := b.rows.of(burstJob)
+				values := r[slices.IndexFunc(r, func(r *row) bool { return r.Where == where })].Values
+				delete(values, "errors") // a replica's death fails some fast calls, which the share that is done accounts for
+				return values, nil
+			},
+		})
 	}
+	return turns, func() {}, nil
 }
 
 func (b *bench) burstClients(ctx context.Context, c *cluster, event string) error {
@@ -55,6 +86,11 @@ func (b *bench) burstClients(ctx context.Context, c *cluster, event string) erro
 
 	s := stage{c, clients, row{Job: burstJob, System: quorumlockName, Callers: n, Locks: n}}
 	calm := amount{calmShare * b.plan.burstRate, fastShare}
+	if event == ownerDies { // in the other events, the clients have not used enough fast locks to move
+		if err := b.warmUp(ctx, s); err != nil {
+			return err
+		}
+	}
 	if event != coldStart {
 		if _, err := clients.ask(ctx, order{Do: "first use", Callers: n}); err != nil {
 			return err
@@ -69,16 +105,16 @@ func (b *bench) burstClients(ctx context.Context, c *cluster, event string) erro
 	switch event {
 	case moreConnect, connectWithPriority:
 		return b.connectAmid(ctx, s, t)
-	case leaderDies:
+	case leaderDies, ownerDies:
 		return b.killAmid(ctx, s, t)
 	}
 	_, err = b.offered(ctx, s, t)
 	return err
 }
 
-// killAmid kills the leader a sixth into a trial. The recovery counts from the end of the load.
+// killAmid kills a replica a sixth into a trial. The recovery counts from the end of the load.
 func (b *bench) killAmid(ctx context.Context, s stage, t trial) error {
-	victim, err := s.servers.victim(ctx, leaderDies)
+	victim, err := s.servers.victim(ctx, t.event)
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"sync"
 	"time"
 )
 
@@ -16,6 +17,7 @@ var headlineJobs = map[string]headlineJob{
 	instancesJob:  (*bench).instanceHeadlines,
 	serviceJob:    (*bench).clientHeadlines,
 	mixJob:        (*bench).clientHeadlines,
+	burstJob:      (*bench).burstHeadlines,
 	zonesJob:      (*bench).zoneHeadlines,
 	spreadCostJob: (*bench).spreadCostHeadlines,
 }
@@ -110,7 +112,7 @@ func (b *bench) zoneHeadlines(ctx context.Context) (turns []headline, end func()
 	return turns, end, nil
 }
 
-// clientHeadlines offers a load that leaves the machine time for the idle clients of the other tree.
+// clientHeadlines offers a strict load, and then the mix. Each runs beside the idle clients of the other tree.
 func (b *bench) clientHeadlines(ctx context.Context) (turns []headline, end func(), err error) {
 	servers, err := b.startServingCluster(ctx, serviceJob)
 	if err != nil {
@@ -124,21 +126,45 @@ func (b *bench) clientHeadlines(ctx context.Context) (turns []headline, end func
 	if err == nil {
 		_, err = clients.ask(ctx, order{Do: "keep", Locks: b.plan.clients})
 	}
-	load := amount{rate: b.plan.strictPart().rate / 2}
 	s := stage{servers, clients, row{Job: serviceJob, System: quorumlockName, Callers: b.plan.clients, Locks: b.plan.clients}}
+	cpu := comparedValue{name: "us_per_operation", suffix: "_cpu"}
+	strict := b.offerHeadline("clients", s, amount{rate: b.plan.strictPart().rate / 2}, 3*b.plan.baselineTurn, medianLatency, cpu)
+
+	// A p99 needs longer turns than a median. An overloaded tree takes long to finish each turn at the full rate.
+	light := b.offerHeadline("mix_light", s, amount{b.plan.rate / 4, fastShare}, b.plan.mixOffer, cpu,
+		comparedValue{name: "p99_ms", suffix: "_strict_p99", goal: most(0.55)}, comparedValue{name: "fast_p99_ms", suffix: "_fast_p99", goal: most(0.3)})
+	full := b.offerHeadline("mix_full", s, amount{b.plan.rate, fastShare}, b.plan.mixOffer, cpu, comparedValue{name: "done_share", suffix: "_done"})
+	light.rounds, full.rounds = 11, 3
+
+	warmUp, offerLight := sync.OnceValue(func() error { return b.warmUp(ctx, s) }), light.turn
+	light.turn = func(ctx context.Context) (map[string]float64, error) {
+		if err := warmUp(); err != nil {
+			return nil, err
+		}
+		return offerLight(ctx)
+	}
+	return []headline{strict, light, full}, end, err
+}
+
+func (b *bench) offerHeadline(name string, s stage, load amount, length time.Duration, values ...comparedValue) headline {
 	r := s.row
 	r.Where = load.during(undisturbed)
-	return []headline{{
-		name: "clients", what: fmt.Sprintf("%d clients at %v", b.plan.clients, load),
-		row: r, values: []comparedValue{medianLatency, {name: "us_per_operation", suffix: "_cpu"}},
+	fast := r.key()
+	fast.where = ofFast + r.Where
+	return headline{
+		name: name, what: fmt.Sprintf("%d clients at %v", b.plan.clients, load), row: r, values: values,
 		turn: func(ctx context.Context) (map[string]float64, error) {
 			b.rows = rows{}
-			if _, err := b.offered(ctx, s, trial{amount: load, event: undisturbed, length: 3 * b.plan.baselineTurn}); err != nil {
+			if _, err := b.offered(ctx, s, trial{amount: load, event: undisturbed, length: length}); err != nil {
 				return nil, err
 			}
-			return b.rows.find(r.key()).Values, nil
+			got := b.rows.find(r.key()).Values
+			if p99, ok := b.rows.value(fast, "p99_ms"); ok {
+				got["fast_p99_ms"] = p99
+			}
+			return got, nil
 		},
-	}}, end, err
+	}
 }
 
 func (b *bench) instanceHeadlines(ctx context.Context) (turns []headline, end func(), err error) {

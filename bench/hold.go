@@ -67,8 +67,36 @@ func (b *bench) holdSteps(ctx context.Context, job string, round int, idle time.
 				return err
 			}
 		}
-		return nil
+		return b.ownerLeavesHolders(ctx, stage{c, clients, r})
 	})
+}
+
+// ownerLeavesHolders shuts the owner of the fast tier down, once the clients are connected to it.
+func (b *bench) ownerLeavesHolders(ctx context.Context, s stage) error {
+	if err := b.warmUp(ctx, s); err != nil {
+		return err
+	}
+	owner, err := s.servers.victim(ctx, ownerDies)
+	if err != nil {
+		return err
+	}
+	before, err := s.clients.ask(ctx, order{Do: "count taken"})
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	if _, err := s.servers.child[owner].ask(ctx, order{Do: "leave"}); err != nil {
+		return err
+	}
+	took := time.Since(began)
+	_, reap := s.servers.kill(owner)
+	reap()
+	wait(ctx, b.plan.recovery) // a lease that the shutdown has cost ends meanwhile
+	after, err := s.clients.ask(ctx, order{Do: "count taken"})
+	r := s.row
+	r.Where, r.Note, r.Values = ownerLeaves, "", map[string]float64{"shutdown_s": took.Seconds(), "locks_lost": after.Values["lost"] - before.Values["lost"]}
+	b.note(r, err)
+	return nil
 }
 
 // take has one process after the other take its part of the locks. The note names an acquire's error, if one failed.
@@ -162,8 +190,11 @@ func countTakenTurn(_ context.Context, s system, _ order, values map[string]floa
 func (rs *rows) holdFigures() (fs []figure) {
 	for _, r := range append(rs.of(holdJob), rs.of(holdManyJob)...) {
 		name, what := underlined(r.Job), fmt.Sprintf("%d idle clients, %d %s", r.Callers, r.Locks, r.Where)
-		if r.Where == strictOnly {
+		switch r.Where {
+		case strictOnly:
 			name += "_strict"
+		case ownerLeaves:
+			name, what = name+"_shutdown", fmt.Sprintf("%d clients, %d locks, %s", r.Callers, r.Locks, r.Where)
 		}
 		for _, part := range []struct {
 			prefix, of string

@@ -108,13 +108,12 @@ func (m *member) status(_ context.Context, _ order, values map[string]float64) e
 	return s.Err
 }
 
-// slots counts the slots of the fast tier that the replica owns, and the locks in them.
+// slots counts the slots of the fast tier that the replica owns.
 func (m *member) slots(ctx context.Context, _ order, values map[string]float64) error {
 	slots, err := m.node.Slots(ctx)
 	for _, s := range slots {
 		if s.Owner == m.node.Status().ReplicaID {
 			values["slots"]++
-			values["fast_locks"] += float64(s.Names)
 		}
 	}
 	return err

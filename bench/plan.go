@@ -36,6 +36,7 @@ type plan struct {
 	rates        []float64     // those through which the mix rises
 	offer        time.Duration // how long one rate is offered
 	mixOffer     time.Duration // the same, in the mix job
+	warmUp       time.Duration // how long clients use the fast tier before they count as warm
 	recovery     time.Duration // how long the sustained rate follows an overload
 	death        time.Duration // how long a rate is offered while a replica dies
 	hold         time.Duration // how long idle holders are measured
@@ -74,7 +75,7 @@ func fullPlan() plan {
 		share: 100_000, fast: wantFast, leave: 2 * time.Second, idle: 5 * time.Second, groups: []int{1, 2, 4}, idleGroups: []int{16, 64}, deaths: 20,
 		clients: wantClients, moreClients: 10_000, crowds: 4, kept: wantLocks, keptInDeaths: 100_000,
 		rate: wantOperations, rates: []float64{500, 2000, 4500, 9000, 13_500, wantOperations, 24_000, 32_000},
-		offer: 5 * time.Second, mixOffer: 2 * time.Second, recovery: 7 * time.Second, death: 12 * time.Second, hold: 10 * time.Second,
+		offer: 5 * time.Second, mixOffer: 2 * time.Second, warmUp: 22 * time.Second, recovery: 7 * time.Second, death: 12 * time.Second, hold: 10 * time.Second,
 		coldRate: 4500, surgeClients: 300, surgeRates: []float64{9000, 13_500, 18_000, 24_000, 32_000, 42_000, 56_000, 75_000}, zoneRate: 2700, zoneRounds: 5,
 		burstRate: wantOperations, burstCrowds: 60,
 		busy:            fullBusyPlan(),
@@ -101,7 +102,7 @@ func shortPlan() plan {
 		share: 50_000, fast: 100_000, leave: time.Second, idle: 1200 * time.Millisecond, groups: []int{1, 4}, deaths: 1,
 		clients: 60, moreClients: 120, crowds: 2, kept: 6000, keptInDeaths: 6000,
 		rate: 1200, rates: []float64{1200},
-		offer: 400 * time.Millisecond, mixOffer: 400 * time.Millisecond, recovery: 600 * time.Millisecond, death: 1500 * time.Millisecond, hold: time.Second,
+		offer: 400 * time.Millisecond, mixOffer: 400 * time.Millisecond, warmUp: time.Second, recovery: 600 * time.Millisecond, death: 1500 * time.Millisecond, hold: time.Second,
 		coldRate: 1200, surgeClients: 20, surgeRates: []float64{1200}, zoneRate: 300, zoneRounds: 2,
 		burstRate: 1200, burstCrowds: 2,
 		busy:            shortBusyPlan(),

@@ -44,7 +44,7 @@ const (
 	undisturbed     = "nobody dies"
 	leaderDies      = "the leader dies"
 	gatewayDies     = "the follower with most links dies"
-	ownerDies       = "the follower with most slots dies"
+	ownerDies       = "the owner of the fast tier dies"
 	overloadedTwice = "twice the sustained rate"
 	moreConnect     = "as many clients again connect at once"
 )
@@ -184,6 +184,9 @@ func (b *bench) serviceRates(ctx context.Context, c *cluster, withStress bool) e
 	if err := b.atOnce(ctx, s, firstUse, order{Do: "first use"}); err != nil {
 		return err
 	}
+	if err := b.warmUp(ctx, s); err != nil {
+		return err
+	}
 	sustained, err := b.risingMix(ctx, s)
 	if err != nil {
 		return err
@@ -195,6 +198,12 @@ func (b *bench) serviceRates(ctx context.Context, c *cluster, withStress bool) e
 		return errors.New("no rate of the mix was sustained, so none can be doubled")
 	}
 	return b.stress(ctx, s, sustained)
+}
+
+// warmUp has the clients use fast locks until they have moved to the owner of that tier, as in a service that has run for a while.
+func (b *bench) warmUp(ctx context.Context, s stage) error {
+	_, err := s.clients.ask(ctx, order{Do: "offer", Callers: s.row.Callers, Rate: b.plan.rate / 3, Fast: 1, At: soon(), For: b.plan.warmUp})
+	return err
 }
 
 // atOnce has all clients do the same at the same moment, and notes how long each took.

@@ -114,15 +114,16 @@ func (c *cluster) election(ctx context.Context, victim uint64) time.Duration {
 	return time.Since(began)
 }
 
-func (c *cluster) victim(ctx context.Context, where string) (uint64, error) {
-	leader, others, err := c.roles(ctx)
-	if err != nil || where == leaderDies {
+// victim returns the replica that an event is about.
+func (c *cluster) victim(ctx context.Context, event string) (uint64, error) {
+	leader, candidates, err := c.roles(ctx)
+	if err != nil || event == leaderDies {
 		return leader, err
 	}
 	do, most := "status", "links"
-	if where == ownerDies {
-		do, most = "slots", "slots"
+	if event == ownerDies {
+		do, most, candidates = "slots", "slots", append(candidates, leader)
 	}
 	got, err := c.askAll(ctx, func(uint64) order { return order{Do: do} })
-	return slices.MaxFunc(others, func(a, b uint64) int { return cmp.Compare(got[a][most], got[b][most]) }), err
+	return slices.MaxFunc(candidates, func(a, b uint64) int { return cmp.Compare(got[a][most], got[b][most]) }), err
 }

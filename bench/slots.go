@@ -19,7 +19,7 @@ const (
 	wantFast = 1_000_000
 
 	slotsAtRest = "all slots owned, at rest"
-	ownerLeaves = "the follower with most slots shuts down"
+	ownerLeaves = "the owner of the fast tier shuts down"
 	// leavingRate is how many locks a second each of the others takes meanwhile.
 	leavingRate = 500
 )
@@ -64,25 +64,21 @@ func (b *bench) restOfSlots(ctx context.Context, c *cluster) error {
 // fastShare measures what a held lock costs the process that owns its slot, and the one that holds it.
 func (b *bench) fastShare(ctx context.Context, c *cluster) error {
 	weigh := func(uint64) order { return order{Do: "weigh"} }
-	const holder = 1
+	owner, err := c.victim(ctx, ownerDies)
+	if err != nil {
+		return err
+	}
+	holder := owner%replicas + 1
 	empty, err1 := c.askAll(ctx, weigh)
 	_, err2 := c.child[holder].ask(ctx, order{Do: "hold", Name: quorumlock.FastPrefix, Locks: b.plan.fast})
 	full, err3 := c.askAll(ctx, weigh)
-	owned, err4 := c.askAll(ctx, func(uint64) order { return order{Do: "slots"} })
-	if err := errors.Join(err1, err2, err3, err4); err != nil {
+	if err := errors.Join(err1, err2, err3); err != nil {
 		return err
 	}
-	bytes, locks := 0.0, 0.0
-	for id := range full {
-		if id != holder {
-			bytes += growth(empty[id], full[id], "heap_bytes")
-			locks += owned[id]["fast_locks"]
-		}
-	}
-	atHolder := growth(empty[holder], full[holder], "heap_bytes") - owned[holder]["fast_locks"]*bytes/locks
-	b.note(row{Job: slotsJob, System: quorumlockName, Locks: b.plan.fast, Where: "at their owners", Values: map[string]float64{
-		"bytes_per_lock": bytes / locks, "bytes_at_holder": atHolder / float64(b.plan.fast)}}, nil)
-	_, err := c.child[holder].ask(ctx, order{Do: "free"})
+	perLock := func(id uint64) float64 { return growth(empty[id], full[id], "heap_bytes") / float64(b.plan.fast) }
+	b.note(row{Job: slotsJob, System: quorumlockName, Locks: b.plan.fast, Where: "at their owner", Values: map[string]float64{
+		"bytes_per_lock": perLock(owner), "bytes_at_holder": perLock(holder)}}, nil)
+	_, err = c.child[holder].ask(ctx, order{Do: "free"})
 	return err
 }
 

@@ -197,7 +197,7 @@ func TestScaleSmoke(t *testing.T) {
 
 func holdSmoke(t *testing.T) {
 	b := tiny(t, []string{quorumlockName}, holdJob, holdManyJob)
-	b.plan.clients, b.plan.kept, b.plan.hold = 4, 43, 100*time.Millisecond
+	b.plan.clients, b.plan.kept, b.plan.hold, b.plan.warmUp = 4, 43, 100*time.Millisecond, 100*time.Millisecond
 	var err error
 	b.built.lean.path, err = os.Executable()
 	require.NoError(t, err)
@@ -205,8 +205,12 @@ func holdSmoke(t *testing.T) {
 	require.Empty(t, b.missing)
 	require.Empty(t, b.rows.invalid)
 	figures := b.rows.figures()
-	require.Len(t, b.rows.list, 3)
+	require.Len(t, b.rows.list, 5)
 	for _, r := range b.rows.list {
+		if r.Where == ownerLeaves {
+			require.Contains(t, r.Values, "locks_lost")
+			continue
+		}
 		require.Equal(t, r.Note != "", r.Values["locks_not_taken"] > 0, "a lock is taken, or the row says why not: %v", r)
 		require.Less(t, r.Values["locks_not_taken"], float64(r.Locks), r.Note)
 	}
