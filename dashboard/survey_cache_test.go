@@ -2,7 +2,6 @@ package dashboard
 
 import (
 	"context"
-	"fmt"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/dashboard/api"
+	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 	"github.com/quorumlock/quorumlock/internal/testing/testenv"
 	"github.com/quorumlock/quorumlock/locktest"
 )
@@ -83,8 +83,10 @@ func TestFirstPageFollowsASingletonWhoseReplicaDies(t *testing.T) {
 				require.NoError(t, err)
 			}
 			take(t, c.Node(victim), "mailer", quorumlock.Value("old"))
-			for i := range 30 {
-				take(t, survivor, fmt.Sprint("fast/", i))
+			// The page scans the fast tier only if a live owner reports locks.
+			for slot, owner := range []*quorumlock.Node{c.Node(victim), survivor} {
+				simtest.TakeSlot(t, owner, slot)
+				take(t, survivor, simtest.NameInSlot(slot, 0))
 			}
 			h := newHandler(survivor, Options{})
 			elected := make(chan error, 1)
