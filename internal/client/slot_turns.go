@@ -51,7 +51,7 @@ func (t *slotTurns) await(ctx context.Context) {
 	}
 }
 
-// slowDown is called when an attempt has reached a relay, so that only the owner can be missing. Attempts that reach nobody
+// slowDown is called when an attempt has reached a relay, so that the owner is likely to be missing. Attempts that reach nobody
 // stay frequent, because they cost the cluster nothing, and the next address may save a lock.
 func (t *slotTurns) slowDown() {
 	t.mu.Lock()

@@ -218,6 +218,7 @@ func (in *Instance) observe(m *exchange.Message) {
 	if before == nil || affectsPlan(before, r) {
 		proc.Signal(in.replan)
 	}
+	in.hurryForLocked(r)
 	in.yieldLocked(now, r)
 	hasPromised := in.state.MakePromise(now, r)
 	if hasPromised {

@@ -37,6 +37,8 @@ type Replica interface {
 
 	// Drain hands over the fast-tier slots and the leadership. The replica keeps voting.
 	Drain(ctx context.Context) error
+	// Hurry makes Drain stop spacing out the reconnects of clients. It must not block.
+	Hurry()
 	// Stopped returns a channel that is closed when the replica has failed or is closed. Err then says why.
 	Stopped() <-chan struct{}
 	Err() error

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/quorumlock/quorumlock/internal/discovery/exchange"
+	"github.com/quorumlock/quorumlock/internal/discovery/report"
 	"github.com/quorumlock/quorumlock/internal/discovery/rules"
 	"github.com/quorumlock/quorumlock/internal/discovery/timing"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
@@ -67,7 +68,7 @@ func (in *Instance) sayGoodbye(ctx context.Context) {
 }
 
 // Hurry is called when Shutdown has less than a second left. After timing.HurryDelay, it tells the leader to stop
-// waiting for a better substitute.
+// waiting for a better substitute. It tells the other voters too, since one of them may be retiring slowly.
 func (in *Instance) Hurry() {
 	in.Go(func() {
 		if !in.Sleep(timing.HurryDelay) {
@@ -77,7 +78,20 @@ func (in *Instance) Hurry() {
 		defer in.mu.Unlock()
 		in.hurried = true
 		in.signalLocked()
+		if in.hosted != nil {
+			for _, address := range in.hosted.State.Voters {
+				in.contacts.startExchangeLocked(address)
+			}
+		}
 	})
+}
+
+// hurryForLocked speeds up the hosted replica's retirement if the sender of r has no time left. Voters retire one at a time, so
+// that instance would otherwise stop with its vote, and with the slots that it has just been handed.
+func (in *Instance) hurryForLocked(r *report.Report) {
+	if h := in.hosted; r.Hurried && r.Replica != nil && h != nil && h.node != nil && h.State.Retiring {
+		h.node.Hurry()
+	}
 }
 
 // handOverVote waits until the hosted replica, if any, is removed or cannot be. A replica that does not vote yet waits

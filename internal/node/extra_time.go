@@ -24,6 +24,15 @@ func withMinHandoverTime(ctx context.Context, env *proc.Env, handOver func(conte
 	return withExtraTime(ctx, env.Clock, func() time.Duration { return earliestEnd - env.Uptime() }, handOver)
 }
 
+// withMinHandoverTime is like the function of that name, but counts from the end of the fast tier's last wait. The steps that
+// have waited for their turn would otherwise get no time.
+func (r *Replica) withMinHandoverTime(ctx context.Context, handOver func(context.Context) error) error {
+	env := r.local.Env
+	start := env.Uptime()
+	extra := func() time.Duration { return max(start, r.fast.PacedUntil()) + minHandoverTime - env.Uptime() }
+	return withExtraTime(ctx, env.Clock, extra, handOver)
+}
+
 // maxPacedElectionTimeouts is how long a shutdown may space out the reconnects of clients, even without a deadline. It is half
 // of the time that an instance has to hand over its vote.
 const maxPacedElectionTimeouts = 15

@@ -55,9 +55,14 @@ func (h *hostedReplica) Voters() []locktype.ReplicaHealth         { return h.Mon
 func (h *hostedReplica) LowestSlotToken() fencing.Token           { return h.fast.LowestBaseToken() }
 func (h *hostedReplica) Roster() *members.Roster                  { return h.Replica.Roster }
 func (h *hostedReplica) SetNewcomers(ids []uint64)                { h.Monitor.Newcomers.Set(ids) }
-func (h *hostedReplica) Drain(ctx context.Context) error          { return h.leave(ctx, h.fast.Drain) }
+func (h *hostedReplica) Hurry()                                   { h.fast.Hurry() }
 func (h *hostedReplica) Stopped() <-chan struct{}                 { return h.local.Ctx.Done() }
 func (h *hostedReplica) Err() error                               { return h.local.Err() }
+
+func (h *hostedReplica) Drain(ctx context.Context) error {
+	defer h.hurryInTime(ctx)()
+	return h.leave(ctx, h.fast.Drain)
+}
 
 func (h *hostedReplica) Serve(ctx context.Context, caller *link.Caller, s link.Stream) error {
 	return h.Server.Serve(ctx, caller, s)

@@ -74,9 +74,13 @@ func (r *Replica) ownerOfMostSlots() uint64 {
 }
 
 // checkWanted rejects a client that looks for another replica. A slow replica rejects it too, and need not send it away again.
+// A replica that is about to stop rejects all clients.
 func (r *Replica) checkWanted(wanted uint64) error {
 	r.Mu.Lock()
 	defer r.Mu.Unlock()
+	if r.isLeaving {
+		return errReplicaLeaves
+	}
 	if wanted != 0 && (wanted != r.ReplicaID() || r.slowEnded != nil) {
 		return errNotWanted
 	}

@@ -93,9 +93,10 @@ func (cc *clientConn) sendFrame(frame []byte) error {
 var errReplicaLeaves = errors.New("quorumlock: the replica is about to stop")
 
 // SendFastClientsAway closes the main links that carry links to slots, a few at a time. A replica that stopped at once would
-// break all of them together.
+// break all of them together. It admits no client from then on, since a load balancer may send the same ones back.
 func (r *Replica) SendFastClientsAway(ctx context.Context) {
 	r.Mu.Lock()
+	r.isLeaving = true
 	conns := slices.Collect(maps.Values(r.conns))
 	r.Mu.Unlock()
 	for _, cc := range conns {

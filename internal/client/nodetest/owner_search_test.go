@@ -203,7 +203,7 @@ func TestDeathOfTheOwnerCostsNoStrictLock(t *testing.T) {
 					require.ErrorIs(t, h.Err(), quorumlock.ErrLost)
 				}
 				for i, client := range crowd {
-					require.LessOrEqual(t, client.Dials.Load(), int32(30), "about 90 if each slot retries by itself")
+					require.LessOrEqual(t, client.Dials.Load(), int32(55), "about 90 if each slot retries by itself")
 					require.EqualValues(t, 1, client.Open.Load())
 					ctx, cancel := context.WithTimeout(t.Context(), quorumlock.DefaultElectionTimeout)
 					_, err := client.Acquire(ctx, simtest.NameInSlot(0, 2+i))

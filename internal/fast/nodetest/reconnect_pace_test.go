@@ -13,26 +13,27 @@ import (
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
-// withCrowdAtTheOwner runs a test in which a hundred clients are linked to the owner, and hold a lock in each slot.
-func withCrowdAtTheOwner(t *testing.T, test func(t *testing.T, l *simtest.Links, owner *quorumlock.Node)) {
+// withCrowdAtTheOwner runs a test in which a hundred clients are linked to the owner, and hold a lock in each slot. Their next
+// dial leads to the owner again, as it may behind a load balancer.
+func withCrowdAtTheOwner(t *testing.T, test func(t *testing.T, owner *quorumlock.Node)) {
 	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
 		order := simtest.SlotOrder(l.Node(1))
 		var holds []*quorumlock.Hold
 		for i := range 100 {
-			client := simtest.WatchClient(t, l, nil, order...)
+			client := simtest.WatchClient(t, l, nil, order[0], order[0], order[1])
 			defer client.Close()
 			for slot := range shard.Slots {
 				holds = append(holds, simtest.Acquired(t, client.Node, simtest.NameInSlot(slot, i)))
 			}
 		}
-		test(t, l, l.Node(order[0]))
+		test(t, l.Node(order[0]))
 		require.Positive(t, simtest.LeastRemaining(holds, quorumlock.DefaultSessionTTL/2))
 	})
 }
 
 // Simulated handshakes take no time, so the test counts them. Real ones would outlast the leases if they all came at once.
 func TestShutdownSpacesOutTheReconnects(t *testing.T) {
-	withCrowdAtTheOwner(t, func(t *testing.T, l *simtest.Links, owner *quorumlock.Node) {
+	withCrowdAtTheOwner(t, func(t *testing.T, owner *quorumlock.Node) {
 		stopped := make(chan error, 1)
 		go func() { stopped <- owner.Shutdown(simtest.Soon(t)) }()
 		slots, links := shard.Slots, owner.Stats().Links
@@ -48,11 +49,30 @@ func TestShutdownSpacesOutTheReconnects(t *testing.T) {
 }
 
 func TestSpacingLeavesHalfOfAShutdownsTime(t *testing.T) {
-	withCrowdAtTheOwner(t, func(t *testing.T, _ *simtest.Links, owner *quorumlock.Node) {
+	withCrowdAtTheOwner(t, func(t *testing.T, owner *quorumlock.Node) {
 		const limit = 200 * time.Millisecond
 		ctx, cancel := context.WithTimeout(t.Context(), limit)
 		defer cancel()
 		require.NoError(t, owner.Shutdown(ctx))
 		require.NoError(t, ctx.Err())
+	})
+}
+
+func TestCancelLeavesTimeForTheSlotsThatWait(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		order := simtest.SlotOrder(l.Node(1))
+		var holds []*quorumlock.Hold
+		for i := range 250 {
+			client := simtest.WatchClient(t, l, nil, order...)
+			defer client.Close()
+			for slot := range shard.Slots {
+				holds = append(holds, simtest.Acquired(t, client.Node, simtest.NameInSlot(slot, i)))
+			}
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(550*time.Millisecond, cancel) // just after the time that any Shutdown gets
+		require.NoError(t, l.Node(order[0]).Shutdown(ctx))
+		require.Error(t, ctx.Err(), "the slots were still waiting")
+		require.Positive(t, simtest.LeastRemaining(holds, quorumlock.DefaultSessionTTL/2))
 	})
 }
