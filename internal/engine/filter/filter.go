@@ -78,7 +78,7 @@ func New(cfg *Config) *Chain {
 	c := &Chain{cfg: cfg}
 	c.heartbeats = heartbeatRepeater{cfg: cfg, inject: c.Inject, last: make(map[raftio.NodeInfo]receivedHeartbeat)}
 	c.takeovers = takeovers{cfg: cfg, accepted: make(map[uint64]takeover)}
-	c.ties = preVoteTieBreaker{cfg: cfg, sent: make(map[uint64]map[uint64]*preVote)}
+	c.ties = preVoteTieBreaker{cfg: cfg, sent: make(map[uint64]map[uint64]*preVote), rivals: make(map[uint64]rivalRequest)}
 	c.flow = flowControl{cfg: cfg, tracked: make(map[raftio.NodeInfo]*catchUpBatch), timeouts: make(map[uint64]*raft.Timeout)}
 	c.filters = c.list(context.Background())
 	return c

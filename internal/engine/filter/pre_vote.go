@@ -15,8 +15,25 @@ import (
 type preVoteTieBreaker struct {
 	cfg *Config
 
-	mu   sync.Mutex
-	sent map[uint64]map[uint64]*preVote // the last request, by shard and voter
+	mu     sync.Mutex
+	sent   map[uint64]map[uint64]*preVote // the last request, by shard and voter
+	rivals map[uint64]rivalRequest        // the best recent request of another replica, by shard
+}
+
+// A rivalRequest is a pre-vote request that this replica received.
+type rivalRequest struct {
+	request   raftpb.Message
+	arrivedAt time.Time
+}
+
+// minHeadStart is the least time that an outranked replica leaves to its rival. On a short path, the rival's disk sync takes
+// longer than a round trip.
+func (t *preVoteTieBreaker) minHeadStart() time.Duration { return t.cfg.ElectionTimeout / 50 }
+
+// recentRivalLocked returns the request that may have crossed one that is sent now.
+func (t *preVoteTieBreaker) recentRivalLocked(shard uint64) (rival rivalRequest, isRecent bool) {
+	rival = t.rivals[shard]
+	return rival, time.Since(rival.arrivedAt) < t.minHeadStart()
 }
 
 // A preVote is a pre-vote request that this replica sent.
@@ -45,7 +62,12 @@ func (t *preVoteTieBreaker) outgoing(request *raftpb.Message) bool {
 		t.sent[request.ShardID] = sent
 	}
 	maps.DeleteFunc(sent, func(_ uint64, p *preVote) bool { return p.request.Term < request.Term }) // so removed voters do not pile up
-	sent[request.To] = &preVote{request: *request, sentAt: time.Now()}
+	own := &preVote{request: *request, sentAt: time.Now()}
+	// If two replicas tick together, the rival's request may arrive while this one is still in the send queue.
+	if rival, isRecent := t.recentRivalLocked(request.ShardID); isRecent && outranks(&rival.request, request) {
+		own.outrankedAt = rival.arrivedAt
+	}
+	sent[request.To] = own
 	return true
 }
 
@@ -63,6 +85,9 @@ func (t *preVoteTieBreaker) incoming(m *raftpb.Message) bool {
 func (t *preVoteTieBreaker) markOutranked(other *raftpb.Message) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if best, isRecent := t.recentRivalLocked(other.ShardID); !isRecent || !outranks(&best.request, other) {
+		t.rivals[other.ShardID] = rivalRequest{*other, time.Now()}
+	}
 	for _, own := range t.sent[other.ShardID] {
 		if outranks(other, &own.request) {
 			own.outrankedAt = time.Now()
@@ -81,6 +106,6 @@ func (t *preVoteTieBreaker) postpone(grant raftpb.Message) bool {
 	// If the other candidate wins its pre-vote, it requests votes one round trip later. The extra quarter allows for
 	// its disk sync.
 	roundTrip := time.Since(own.sentAt)
-	time.AfterFunc(time.Until(own.outrankedAt.Add(roundTrip*5/4)), func() { t.cfg.Deliver(grant) })
+	time.AfterFunc(time.Until(own.outrankedAt.Add(max(roundTrip*5/4, t.minHeadStart()))), func() { t.cfg.Deliver(grant) })
 	return true
 }

@@ -55,3 +55,26 @@ func TestTieBreaker(t *testing.T) {
 		})
 	}
 }
+
+// Replicas that started together tick together. On a short path, the rival's request may even precede this replica's own.
+func TestTieBreakerYieldsToARivalOfTheSameTick(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := newEngineSide()
+		late := make(chan []raftpb.Message, 1)
+		e.cfg.Deliver = func(m ...raftpb.Message) { late <- m }
+		request := raftpb.Message{Type: raftpb.RequestPreVote, ShardID: 1, From: 3, To: 2, Term: 8, LogTerm: 7, LogIndex: 100}
+		rival := request
+		rival.From, rival.To = 2, 3
+		grant := raftpb.Message{Type: raftpb.RequestPreVoteResp, ShardID: 1, From: 2, To: 3, Term: 8}
+
+		start := time.Now()
+		require.Len(t, e.hears(rival), 1)
+		e.sends(request)
+		require.Empty(t, e.hears(grant))
+		assert.Equal(t, []raftpb.Message{grant}, <-late)
+		assert.Equal(t, e.cfg.ElectionTimeout/50, time.Since(start))
+
+		e.sends(request)
+		assert.Len(t, e.hears(grant), 1, "the rival has had its time")
+	})
+}
