@@ -56,6 +56,9 @@ func TestBusyClientMovesToTheOwner(t *testing.T) {
 		require.Positive(t, simtest.LeastRemaining(holds, quorumlock.DefaultSessionTTL))
 
 		require.NoError(t, l.Node(tierOwner).Shutdown(simtest.Soon(t)))
+		// A slot may have dialed a connection of its own. Its calls count toward a move only once it is back on the main link.
+		require.Positive(t, simtest.LeastRemaining(holds, 12*quorumlock.DefaultElectionTimeout))
+		require.EqualValues(t, 1, client.Open.Load())
 		makeBusy(t, client.Node)
 		require.Equal(t, 1, linksAt(l, simtest.SlotOwner(l.Node(5), 0)), "it follows the tier")
 		require.EqualValues(t, 1, client.Open.Load())
