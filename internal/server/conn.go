@@ -185,7 +185,7 @@ func (cc *clientConn) checkEntry(g *serverGroup, entry []byte, e *wire.Entry, ch
 	switch {
 	case e.Replica != cc.id.Replica || e.Epoch != cc.id.Epoch:
 		return fmt.Errorf("%w: entry has the ID of another client, %d.%d", protocol.ErrMalformed, e.Replica, e.Epoch)
-	case wire.VersionOf(entry) > g.FeatureLevel(): // the feature level is the highest entry version that the group has enabled
+	case !g.acceptsVersion(wire.VersionOf(entry)):
 		return fmt.Errorf("%w: unsupported entry version %d", protocol.ErrMalformed, wire.VersionOf(entry))
 	case e.At < -1<<45 || e.At >= 1<<47:
 		// At is in Unix milliseconds, and must be in the years 855 to 6429. Responses to queries encode it as a JSON

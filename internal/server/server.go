@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -28,8 +29,6 @@ type Server struct {
 	warnLimiter rate.Sometimes // rate-limits warnings about clients
 	meter       link.Meter     // counts the bytes sent and received on links
 	snapshotMu  sync.Mutex     // held while a new link gets its snapshot; taken before all other locks
-
-	slotHandshakes handshakeGate // for links to slots, which a replica relays and a slot serves
 
 	// Env.Mu guards the fields below.
 	conns      map[uint64]*clientConn // established links, by the number that the cluster assigned to each client
@@ -66,12 +65,26 @@ type serverGroup struct {
 	// heldErrors caches, by lock name, the error for requests that find the lock held. It is cleared after each applied
 	// log entry. Env.Mu guards it.
 	heldErrors map[string]*locktype.HeldError
+
+	knownLevel atomic.Uint32 // a feature level that the group has reached
+}
+
+// acceptsVersion reports whether the group's feature level allows an entry of the given version. It rarely takes the state
+// machine's lock, since the level only grows. Readers that wait for that lock all get it together, and the next log entry then
+// waits until each of them has been scheduled.
+func (g *serverGroup) acceptsVersion(version byte) bool {
+	if uint32(version) <= g.knownLevel.Load() {
+		return true
+	}
+	level := g.FeatureLevel()
+	g.knownLevel.Store(uint32(level))
+	return version <= level
 }
 
 func newServer(ls *local.State, tenants *tenant.Registry, reader protocol.Reader, backend tierBackend) *Server {
 	srv := &Server{
 		Env: ls.Env, backend: backend, local: ls, reader: reader, tenants: tenants, warnLimiter: rate.Sometimes{First: 10, Interval: time.Second},
-		conns: make(map[uint64]*clientConn), slotHandshakes: newHandshakeGate(),
+		conns: make(map[uint64]*clientConn),
 	}
 	for _, g := range ls.Groups {
 		srv.groups = append(srv.groups, &serverGroup{Group: g, srv: srv})

@@ -8,12 +8,16 @@ import (
 	"github.com/benbjohnson/clock"
 	"github.com/stretchr/testify/require"
 
+	"github.com/quorumlock/quorumlock/internal/cluster/local"
+	"github.com/quorumlock/quorumlock/internal/engine/raft"
 	"github.com/quorumlock/quorumlock/internal/link"
 	"github.com/quorumlock/quorumlock/internal/pkg/errs"
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
 	"github.com/quorumlock/quorumlock/internal/pkg/proc"
 	"github.com/quorumlock/quorumlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/internal/session"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
+	"github.com/quorumlock/quorumlock/internal/state/machine"
 	"github.com/quorumlock/quorumlock/internal/state/wire"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -102,4 +106,17 @@ func TestLongBatchesLetShortOnesPass(t *testing.T) {
 	require.Equal(t, []clientEntry{a2, a3, c2}, g.nextBundle(), "in the order in which each client said them")
 	require.Empty(t, g.nextBundle())
 	require.Equal(t, -1, g.senders)
+}
+
+// Thousands of readers of the state machine would leave the log no turn at its lock.
+func TestCheckOfAnEntrysVersionDoesNotWaitForTheLog(t *testing.T) {
+	m := machine.New(wire.Version)
+	g := &serverGroup{Group: &local.Group{Group: &session.Group{Machine: m}}}
+	require.True(t, g.acceptsVersion(wire.BaseVersion))
+	require.False(t, g.acceptsVersion(wire.Version))
+
+	m.Apply([]raft.Entry{{Index: 1, Cmd: wire.AppendEntryWithMinVersion(wire.Version, nil, &wire.Entry{Replica: 1, Epoch: 1})}})
+	require.True(t, g.acceptsVersion(wire.Version))
+	require.False(t, g.acceptsVersion(wire.Version+1))
+	m.Update(func() { require.True(t, g.acceptsVersion(wire.Version)) })
 }

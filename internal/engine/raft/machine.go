@@ -2,7 +2,7 @@ package raft
 
 import "io"
 
-// A StateMachine receives the committed entries of one Raft group from an Engine. Apply, Snapshot and Restore never run
+// A StateMachine receives the committed entries of one Raft group from an Engine. Its methods never run
 // concurrently with each other. The function returned by Snapshot runs in its own goroutine, concurrently with Apply.
 type StateMachine interface {
 	// Apply applies entries in log order. It must not retain or modify their data. It never fails: a malformed command

@@ -86,9 +86,9 @@ func (m *Machine) dispatch(effects []lockfsm.Effect) {
 
 // TakeIDBindings implements raft.StateMachine. The log permanently binds each replica ID to a disk ID, the random
 // identifier of the replica's data directory. TakeIDBindings returns the disk bindings added since the last call.
+//
+// It needs no lock, since only Apply and Restore add bindings. Each wait for the lock can last a pass of the run queue.
 func (m *Machine) TakeIDBindings() map[uint64][16]byte {
-	m.mu.Lock()
-	defer m.mu.Unlock()
 	var diskIDs map[uint64][16]byte // nil for most entries
 	for _, p := range m.fsm.TakeDiskBindings() {
 		if diskIDs == nil {
