@@ -130,6 +130,15 @@ func (c *LoadControl) WasOverloaded() bool {
 	return p.WasOverloaded(o)
 }
 
+// SlotMayBeOverloaded reports whether an overload may explain a slow answer from a slot. It is always false in a replica.
+func (c *LoadControl) SlotMayBeOverloaded() bool {
+	if !c.isClient() {
+		return false
+	}
+	p, o := c.current()
+	return p.SlotMayBeOverloaded(o)
+}
+
 // SeemsOverloaded is like IsOverloaded, but needs no report: it is also true while the replica is slow to answer a ping. It may
 // send a ping. The caller must not hold Manager.Mu.
 func (c *LoadControl) SeemsOverloaded() bool {

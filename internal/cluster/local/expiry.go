@@ -85,7 +85,7 @@ func (g *Group) findExpired() (due Expired, next time.Duration) {
 		defer g.local.Mu.Unlock()
 		now := g.local.Clock.Now()
 		registry := state.Registry()
-		if now.Add(CheckInterval(g.local.ElectionTimeout, 0)).Before(g.expiryLookahead.noExpiryBefore) {
+		if !g.isScanDueLocked(now, state.CountClients()) {
 			registry = &emptyRegistry // skip the scan, but show the monitor that this process is not stalled
 		}
 		due.Sessions = g.leaseMonitor.Look(now, registry) // returns the expired leases, and records the time of this check

@@ -7,6 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/quorumlock/quorumlock/internal/pkg/limits"
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/sessions"
 )
 
@@ -31,4 +33,16 @@ func TestLookEvery(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestOnlyAStarvedLeaderOfManyClientsScansLessOften(t *testing.T) {
+	pause := func(delay time.Duration, clients int) time.Duration {
+		scheduling := proc.NewSchedulingMeter(func() time.Duration { return delay })
+		scheduling.Probe()
+		return scanPause(time.Second, scheduling, clients)
+	}
+	require.Zero(t, pause(time.Millisecond, protocol.CrowdSize))
+	require.Zero(t, pause(time.Second, protocol.CrowdSize-1))
+	require.Equal(t, 320*time.Millisecond, pause(40*time.Millisecond, protocol.CrowdSize))
+	require.Equal(t, 500*time.Millisecond, pause(time.Second, protocol.CrowdSize))
 }

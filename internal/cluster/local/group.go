@@ -28,6 +28,7 @@ type Group struct {
 	timers          timerQueue
 	slotGrants      [shard.Slots]slotGrant // for the slots whose lock is in this group
 	expiryLookahead expiryLookahead        // caches a time before which no lease expires
+	lastExpiryScan  time.Time              // see scanPause
 
 	// These are closed when the latest call of proposeExpiry or Hooks.OnExpiryCheck has returned. Only leaderLoop uses
 	// them.

@@ -4,6 +4,8 @@ import (
 	"math"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/pkg/proc"
+	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/sessions"
 )
@@ -20,6 +22,27 @@ const horizonElectionTimeouts = 2
 type expiryLookahead struct {
 	noExpiryBefore time.Time // no lease expires before this time
 	nextScan       time.Time // when the next lookahead scan is due
+}
+
+// isScanDueLocked reports whether an expiry check must scan the registry, and if so records the scan.
+func (g *Group) isScanDueLocked(now time.Time, clients int) bool {
+	electionTimeout := g.local.ElectionTimeout
+	mayHaveExpired := !now.Add(CheckInterval(electionTimeout, 0)).Before(g.expiryLookahead.noExpiryBefore)
+	if !mayHaveExpired || now.Sub(g.lastExpiryScan) < scanPause(electionTimeout, g.local.Scheduling, clients) {
+		return false
+	}
+	g.lastExpiryScan = now
+	return true
+}
+
+// scanPause returns the least time between two scans. A starved process delays the renewals of its clients, so the lookahead
+// spares it no scan. With many clients in each slot, the scans would take a fifth of the CPU that it gets. A later expiry is
+// always safe.
+func scanPause(electionTimeout time.Duration, scheduling *proc.SchedulingMeter, clients int) time.Duration {
+	if clients < protocol.CrowdSize {
+		return 0
+	}
+	return min(scheduling.Slack(8 /* wakeups */), electionTimeout/2)
 }
 
 // maybeScanForUpcomingExpiries updates g.expiryLookahead if a lookahead scan is due. If a lease may expire before the

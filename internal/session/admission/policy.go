@@ -198,6 +198,12 @@ func (p *Policy) WasOverloaded(o Observation) bool {
 	return p.IsOverloaded(o) || p.isRecent(o.Now, p.overloadedAt, backlogTime)
 }
 
+// SlotMayBeOverloaded reports whether a slow answer from a slot is more likely due to an overload than to a failed link. The
+// owner has the fast locks of all clients, so among many it is overloaded before a renewal is late at any other replica.
+func (p *Policy) SlotMayBeOverloaded(o Observation) bool {
+	return p.WasOverloaded(o) || p.isCrowded && p.LacksCPU(o)
+}
+
 // overloadMayReturn is like IsOverloaded, but stays true for as long as a sign counts.
 func (p *Policy) overloadMayReturn(o Observation) bool {
 	return p.IsOverloaded(o) || p.isRecent(o.Now, p.overloadedAt, signMemory)
