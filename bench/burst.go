@@ -101,6 +101,7 @@ func (b *bench) burstClients(ctx context.Context, c *cluster, event string) erro
 	}
 
 	t := trial{amount: amount{b.plan.burstRate, fastShare}, event: event, length: b.plan.death, tail: b.recoveryTail(s, calm)}
+	t.lostBefore = b.valueAt(s, calm, "sessions_lost")
 	t.tail.GiveUp = true // the load has not gone while its calls are waiting
 	switch event {
 	case moreConnect, connectWithPriority:

@@ -55,6 +55,7 @@ type trial struct {
 	deadline   time.Duration // of each acquire, if any
 	tail       tail
 	timeWarmUp bool
+	lostBefore float64 // sessions that were lost during the preparation, and count too
 	// disturb, if not nil, is called at the start of the measured window. It may add to the values of the row, and
 	// returns after what time the recovery begins.
 	disturb func(values map[string]float64) (time.Duration, error)
@@ -123,6 +124,7 @@ func (b *bench) offered(ctx context.Context, s stage, t trial) (outcome, error) 
 			return outcome{}, err
 		}
 		maps.Copy(r.Values, lost.Values)
+		r.Values["sessions_lost"] += t.lostBefore
 	}
 	return b.noteOffer(r, got), nil
 }

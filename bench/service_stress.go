@@ -24,10 +24,16 @@ func (b *bench) stress(ctx context.Context, s stage, sustained amount) error {
 
 // recoveryTail returns a tail of a load that was offered before. An acquire is normal up to twice the p99 of that offer.
 func (b *bench) recoveryTail(s stage, a amount) tail {
+	p99 := b.valueAt(s, a, "p99_ms")
+	return tail{Rate: a.rate, For: b.plan.recovery, Normal: time.Duration(max(2*p99, wantP99) * float64(time.Millisecond))}
+}
+
+// valueAt returns a value of an earlier undisturbed offer, or 0 if there was none.
+func (b *bench) valueAt(s stage, a amount, name string) float64 {
 	before := s.row
 	before.Where = a.during(undisturbed)
-	p99, _ := b.rows.value(before.key(), "p99_ms")
-	return tail{Rate: a.rate, For: b.plan.recovery, Normal: time.Duration(max(2*p99, wantP99) * float64(time.Millisecond))}
+	value, _ := b.rows.value(before.key(), name)
+	return value
 }
 
 // connectAmid has the plan's number of clients connect at once, from new processes, at the start of a trial.
@@ -71,6 +77,11 @@ func (b *bench) serviceDeaths(ctx context.Context, c *cluster) error {
 		}
 	}
 	for _, event := range deathEvents {
+		if event == ownerDies { // all clients must reconnect at once
+			if err := b.warmUp(ctx, s); err != nil {
+				return err
+			}
+		}
 		if err := b.offerWhile(ctx, s, amount{max(slices.Min(b.plan.rates), b.plan.rate/9), fastShare}, event); err != nil {
 			return fmt.Errorf("%s: %w", event, err)
 		}
