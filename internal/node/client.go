@@ -48,7 +48,7 @@ func (c *Client) Ready(ctx context.Context) error { return c.Manager.Ready(ctx) 
 // since programs rely on a client to return at their deadline.
 func (c *Client) Shutdown(ctx context.Context) error {
 	if ctx.Err() != nil {
-		return withMinHandoverTime(ctx, c.Manager.Env, c.shutdown)
+		return withMinHandoverTime(ctx, c.Manager.Env, neverPaced, c.shutdown)
 	}
 	return c.shutdown(ctx)
 }

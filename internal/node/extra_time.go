@@ -18,20 +18,17 @@ import (
 // the call, so a replica that has tried for longer keeps the whole second for unlocking its directory.
 const minHandoverTime = 500 * time.Millisecond
 
-// withMinHandoverTime calls handOver with a context that ends with ctx, but not before minHandoverTime has passed.
-func withMinHandoverTime(ctx context.Context, env *proc.Env, handOver func(context.Context) error) error {
-	earliestEnd := env.Uptime() + minHandoverTime
-	return withExtraTime(ctx, env.Clock, func() time.Duration { return earliestEnd - env.Uptime() }, handOver)
-}
-
-// withMinHandoverTime is like the function of that name, but counts from the end of the fast tier's last wait. The steps that
-// have waited for their turn would otherwise get no time.
-func (r *Replica) withMinHandoverTime(ctx context.Context, handOver func(context.Context) error) error {
-	env := r.local.Env
+// withMinHandoverTime calls handOver with a context that ends with ctx, but not before minHandoverTime has passed. That time
+// counts from the call, or from the uptime that pacedUntil returns if that is later. The steps that have waited for their turn
+// would otherwise get no time.
+func withMinHandoverTime(ctx context.Context, env *proc.Env, pacedUntil func() time.Duration, handOver func(context.Context) error) error {
 	start := env.Uptime()
-	extra := func() time.Duration { return max(start, r.fast.PacedUntil()) + minHandoverTime - env.Uptime() }
+	extra := func() time.Duration { return max(start, pacedUntil()) + minHandoverTime - env.Uptime() }
 	return withExtraTime(ctx, env.Clock, extra, handOver)
 }
+
+// neverPaced is the pacedUntil of a client, whose steps wait for no turn.
+func neverPaced() time.Duration { return 0 }
 
 // maxPacedElectionTimeouts is how long a shutdown may space out the reconnects of clients, even without a deadline. It is half
 // of the time that an instance has to hand over its vote.

@@ -28,7 +28,7 @@ func (r *Replica) Shutdown(ctx context.Context) error {
 	defer r.hurryInTime(ctx)()
 	leaveResult, closeResult := make(chan error, 1), make(chan error, 1)
 	go func() {
-		leaveResult <- r.withMinHandoverTime(ctx, func(ctx context.Context) error {
+		leaveResult <- withMinHandoverTime(ctx, r.local.Env, r.fast.PacedUntil, func(ctx context.Context) error {
 			return r.leave(ctx, r.fast.Shutdown)
 		})
 		closeResult <- localReplica.Manager.Close()

@@ -73,9 +73,9 @@ func (r *Replica) ownerOfMostSlots() uint64 {
 	return 0
 }
 
-// checkWanted rejects a client that looks for another replica. A slow replica rejects it too, and need not send it away again.
+// checkTakesClient rejects a client that looks for another replica. A slow replica rejects it too, and need not send it away again.
 // A replica that is about to stop rejects all clients.
-func (r *Replica) checkWanted(wanted uint64) error {
+func (r *Replica) checkTakesClient(wanted uint64) error {
 	r.Mu.Lock()
 	defer r.Mu.Unlock()
 	if r.isLeaving {
