@@ -97,6 +97,11 @@ func TestRequestDiagram(t *testing.T) {
 			known := c.session.requests.get(c.seq) != nil
 			require.Equal(t, want != requestNew && want != requestDone, known, about...)
 			require.LessOrEqual(t, c.session.requests.len(), 1, about...)
+			wantUngranted := 0
+			if known && !c.wasGranted() {
+				wantUngranted = 1
+			}
+			require.Equal(t, wantUngranted, c.session.ungranted, about...)
 			if want > requestGranted && !gaveUp && step.name != "abandon" {
 				require.Error(t, c.recordedEndErr(), about...)
 			}
