@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/dashboard/api"
@@ -28,7 +29,11 @@ var templateFS embed.FS
 
 // templates maps each page name to its template, combined with the layout. staleTemplates render a replica's last known
 // state: they differ in the function "stale", so that every part of a page can ask it, whatever its data.
-var templates, staleTemplates = parseTemplates(false /* stale */), parseTemplates(true /* stale */)
+// Both are parsed for the first page, since most pods never show one.
+var (
+	templates      = sync.OnceValue(func() map[string]*template.Template { return parseTemplates(false /* stale */) })
+	staleTemplates = sync.OnceValue(func() map[string]*template.Template { return parseTemplates(true /* stale */) })
+)
 
 // staticETag is the ETag of all static files: a hash of their contents.
 var staticETag = hashStaticFiles()
@@ -174,9 +179,9 @@ func (rs *responder) render(w io.Writer, pg page, data any) error {
 		layout.Token = rs.h.csrfToken(rs.w, rs.r)
 	}
 	if rs.stale {
-		return staleTemplates[pg.template].Execute(w, layout)
+		return staleTemplates()[pg.template].Execute(w, layout)
 	}
-	return templates[pg.template].Execute(w, layout)
+	return templates()[pg.template].Execute(w, layout)
 }
 
 // formatDuration formats d as a whole number of a suitable unit, such as "5 min".
