@@ -63,7 +63,8 @@ func (cs *columnWidths) format(rows []string) string {
 				columnStart += widths[i-1] + columnGap
 				padding = max(columnStart-written, columnGap)
 			}
-			fmt.Fprintf(&b, "%*s%s", padding, "", c)
+			b.WriteString(strings.Repeat(" ", padding))
+			b.WriteString(c)
 			written += padding + utf8.RuneCountInString(c)
 		}
 		b.WriteByte('\n')
@@ -75,7 +76,7 @@ func (cs *columnWidths) format(rows []string) string {
 // formatCells joins cells into a tab-separated row. It escapes them, since data from the cluster may contain any
 // characters.
 func formatCells(cells ...any) string {
-	var all []string
+	all := make([]string, 0, len(cells))
 	for _, c := range cells {
 		all = append(all, cmp.Or(api.Printable(fmt.Sprint(c)), "-"))
 	}

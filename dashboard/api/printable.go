@@ -12,6 +12,9 @@ import (
 // text: the joiners within a word or an emoji, the tags of a flag, and an ideographic space between words. Use the
 // result for display only, and not as the name of a lock.
 func Printable(name string) string {
+	if isPlainASCII := !strings.ContainsFunc(name, func(r rune) bool { return r < ' ' || r > '~' }); isPlainASCII {
+		return name
+	}
 	var b strings.Builder
 	var previous rune
 	for name != "" {
