@@ -227,7 +227,7 @@ func (o *ownedSlot) open(ctx context.Context, tableName string, snapshot io.Read
 	tenants := tenant.NewRegistry(table, shard.Slots) // the limits of each tenant (group of clients) are divided among the slots
 	service := lockservice.NewSlot(table, tenants, o.leaseForService)
 	srv := server.NewSlot(table, tenants, server.SlotConfig{
-		Slot: o.slot, Log: o.log, Handshakes: o.tier.handshakes, ServeForwarded: service.ServeForwarded,
+		Slot: o.slot, Log: o.log, ServeForwarded: service.ServeForwarded,
 		Remaining: o.leaseForClient, Renew: o.strictGroup().RenewEarly, FullLease: sessions.Trust(o.sessionTTL()),
 	})
 	id := raft.Identity{Epoch: uint64(o.ownership.Token())}

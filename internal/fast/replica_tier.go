@@ -23,7 +23,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
 	"github.com/quorumlock/quorumlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/internal/protocol/mux"
-	"github.com/quorumlock/quorumlock/internal/server"
 	"github.com/quorumlock/quorumlock/internal/state/lockfsm"
 	"github.com/quorumlock/quorumlock/locktype"
 	"github.com/quorumlock/quorumlock/sessions"
@@ -45,7 +44,6 @@ type ReplicaTier struct {
 	legacyStrictLocks legacyLocks  // strict locks on fast names, taken before the cluster had a fast tier
 	muxPool           muxPool
 	pace              *reconnectPace
-	handshakes        server.HandshakeGate // of the slots that this replica owns
 	likelyOwnersCache atomic.Pointer[likelyOwners]
 
 	mu    sync.Mutex // guards owned; acquired before replica.Mu
@@ -55,7 +53,6 @@ type ReplicaTier struct {
 // NewReplicaTier returns the fast tier of a replica.
 func NewReplicaTier(replica *local.Replica, mon *members.Monitor) *ReplicaTier {
 	rt := &ReplicaTier{replica: replica, monitor: mon, legacyStrictLocks: legacyLocks{replica: replica}, pace: newReconnectPace(replica.Env)}
-	rt.handshakes = server.NewHandshakeGate()
 	rt.muxPool = muxPool{replica: replica, conns: make(map[uint64]*muxConn)}
 	rt.Tier = NewTier(replica.Manager, replica, func(slot int) client.SlotRoute {
 		return client.SlotRoute{Dial: rt.Dial(protocol.SlotHello{Slot: slot})}

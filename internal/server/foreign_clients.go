@@ -67,7 +67,7 @@ func (r *Replica) isForeign(cc *clientConn, cluster *protocol.ClusterRef, secret
 // checkHello rejects foreign clients, and fills in what a client needs to choose its cluster.
 func (r *Replica) checkHello(cc *clientConn, w *protocol.Welcome, capacityErr error) error {
 	h := &cc.hello
-	err := r.checkTakesClient(h.WantedReplica)
+	err := r.checkTakesClient(h)
 	if err == nil {
 		err = cc.checkAdmission(w, capacityErr)
 	}

@@ -11,7 +11,7 @@ import (
 
 func TestHandshakeGateOpensAgainByItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		gate := NewHandshakeGate()
+		gate := newHandshakeGate()
 		for range 10 * handshakesPerPass {
 			require.NoError(t, gate.pass(t.Context()))
 		}
@@ -21,7 +21,7 @@ func TestHandshakeGateOpensAgainByItself(t *testing.T) {
 }
 
 func TestHandshakeAtAFullGateEndsWithItsConnection(t *testing.T) {
-	gate := NewHandshakeGate()
+	gate := newHandshakeGate()
 	for range handshakesPerPass {
 		gate <- struct{}{}
 	}

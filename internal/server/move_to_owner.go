@@ -74,14 +74,14 @@ func (r *Replica) ownerOfMostSlots() uint64 {
 }
 
 // checkTakesClient rejects a client that looks for another replica. A slow replica rejects it too, and need not send it away again.
-// A replica that is about to stop rejects all clients.
-func (r *Replica) checkTakesClient(wanted uint64) error {
+// So does a replica that is about to stop.
+func (r *Replica) checkTakesClient(h *protocol.Hello) error {
 	r.Mu.Lock()
 	defer r.Mu.Unlock()
-	if r.isLeaving {
+	if r.refusesLocked(h.Client) {
 		return errReplicaLeaves
 	}
-	if wanted != 0 && (wanted != r.ReplicaID() || r.slowEnded != nil) {
+	if wanted := h.WantedReplica; wanted != 0 && (wanted != r.ReplicaID() || r.slowEnded != nil) {
 		return errNotWanted
 	}
 	return nil

@@ -92,11 +92,25 @@ func (cc *clientConn) sendFrame(frame []byte) error {
 
 var errReplicaLeaves = errors.New("quorumlock: the replica is about to stop")
 
+// maxRefusals is how often a replica that is about to stop refuses one client. A client that keeps returning may have no other
+// way, as behind a load balancer with session affinity. Its strict locks would not outlast the wait.
+const maxRefusals = 3
+
+// refusesLocked reports whether this replica is about to stop, and refuses the client with the given number for that reason.
+// A new client has the number 0, and no lock to lose. The caller must hold r.Mu.
+func (r *Replica) refusesLocked(client uint64) bool {
+	if r.refusals == nil {
+		return false
+	}
+	r.refusals[client]++
+	return client == 0 || r.refusals[client] <= maxRefusals
+}
+
 // SendFastClientsAway closes the main links that carry links to slots, a few at a time. A replica that stopped at once would
-// break all of them together. It admits no client from then on, since a load balancer may send the same ones back.
+// break all of them together. It refuses clients from then on, since a load balancer may send the same ones back.
 func (r *Replica) SendFastClientsAway(ctx context.Context) {
 	r.Mu.Lock()
-	r.isLeaving = true
+	r.refusals = make(map[uint64]int)
 	conns := slices.Collect(maps.Values(r.conns))
 	r.Mu.Unlock()
 	for _, cc := range conns {

@@ -30,6 +30,8 @@ type Server struct {
 	meter       link.Meter     // counts the bytes sent and received on links
 	snapshotMu  sync.Mutex     // held while a new link gets its snapshot; taken before all other locks
 
+	slotHandshakes handshakeGate // for links to slots, which a replica relays and a slot serves
+
 	// Env.Mu guards the fields below.
 	conns      map[uint64]*clientConn // established links, by the number that the cluster assigned to each client
 	numClients int                    // the number of links, including those in their handshake
@@ -84,7 +86,7 @@ func (g *serverGroup) acceptsVersion(version byte) bool {
 func newServer(ls *local.State, tenants *tenant.Registry, reader protocol.Reader, backend tierBackend) *Server {
 	srv := &Server{
 		Env: ls.Env, backend: backend, local: ls, reader: reader, tenants: tenants, warnLimiter: rate.Sometimes{First: 10, Interval: time.Second},
-		conns: make(map[uint64]*clientConn),
+		conns: make(map[uint64]*clientConn), slotHandshakes: newHandshakeGate(),
 	}
 	for _, g := range ls.Groups {
 		srv.groups = append(srv.groups, &serverGroup{Group: g, srv: srv})

@@ -33,8 +33,6 @@ type Slot struct {
 type SlotConfig struct {
 	Slot int
 	Log  *memlog.Log
-	// Handshakes is shared by all slots of the replica, as its run queue is.
-	Handshakes HandshakeGate
 	// Remaining returns how much longer this replica is guaranteed to own the slot.
 	Remaining func() time.Duration
 	// Renew asks for Remaining to be raised to about FullLease. It must not block.
@@ -62,7 +60,7 @@ func (sl *Slot) Serve(caller *link.Caller, open *protocol.SlotOpen, stream link.
 		return
 	}
 	if !caller.Replica { // there are few replicas, and their links carry the renewals of lock-service sessions
-		err = sl.cfg.Handshakes.pass(cc.ctx)
+		err = sl.slotHandshakes.pass(cc.ctx)
 	}
 	switch {
 	case err != nil:

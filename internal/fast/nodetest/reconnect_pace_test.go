@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorumlock/quorumlock"
 	"github.com/quorumlock/quorumlock/internal/pkg/shard"
+	"github.com/quorumlock/quorumlock/internal/testing/probe"
 	"github.com/quorumlock/quorumlock/internal/testing/simtest"
 )
 
@@ -64,5 +65,17 @@ func TestCancelLeavesTimeForTheSlotsThatWait(t *testing.T) {
 		time.AfterFunc(550*time.Millisecond, cancel) // just after the time that any Shutdown gets
 		require.NoError(t, owner.Shutdown(ctx))
 		require.Error(t, ctx.Err(), "the slots were still waiting")
+	})
+}
+
+// A load balancer with session affinity sends a client back for as long as the replica takes connections.
+func TestStoppingReplicaAdmitsAClientThatHasNoOtherWay(t *testing.T) {
+	simtest.RunWithClients(t, func(t *testing.T, _ *simtest.Sim, l *simtest.Links, _ func() *quorumlock.Node) {
+		relay := simtest.SlotOrder(l.Node(1))[1]
+		client := simtest.WatchClient(t, l, nil, relay)
+		defer client.Close()
+		holds := []*quorumlock.Hold{simtest.Acquired(t, client.Node, "job"), simtest.Acquired(t, client.Node, "fast/job")}
+		probe.Parts(l.Node(relay)).Server.SendFastClientsAway(t.Context())
+		require.Positive(t, simtest.LeastRemaining(holds, 2*quorumlock.DefaultSessionTTL))
 	})
 }
