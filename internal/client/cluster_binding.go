@@ -222,6 +222,10 @@ func (c *Client) isOwnCluster(w *protocol.Welcome) bool {
 // skipForeign returns the error for a welcome from another cluster. It logs at most one warning per reconnect.
 func (c *Client) skipForeign(w *protocol.Welcome) error {
 	own, other := c.cluster.binding.Load().cluster, clusterOf(w)
+	// A replica that has just joined learns the ID from the log. It rejects all clients until then, and says why.
+	if mayBeOwn := other.Name == own.Name && other.ID == ""; mayBeOwn && w.RejectReason != "" && !w.WouldAccept {
+		return fmt.Errorf("replica %d does not know the ID of its cluster yet: %s", w.Replica, w.RejectReason)
+	}
 	err := fmt.Errorf("%w, %s, and this client belongs to %s", errForeign, other, own)
 	if other == own {
 		err = fmt.Errorf("%w that is also named %s, or does not know this client", errForeign, own)
