@@ -89,7 +89,7 @@ var commands = []command{
 		`jobs run -reason "database was down" -planned 2027-01-31T02:00:00Z nightly`, (*tool).jobs},
 	{"job", "NAME", "the state of one scheduled job, with its missed runs", "job nightly", (*tool).job},
 	{"busiest", "", "the names requested most through each replica in -url", "busiest", (*tool).busiest},
-	{"watch", "[PREFIX]", "stream lock events", "watch -json invoice/", (*tool).watch},
+	{"watch", "[PREFIX]", "stream lock events; for fast locks, PREFIX must begin with fast/", "watch -json invoice/", (*tool).watch},
 	{"inspect", "DIR", "inspect the directory of a stopped replica", "inspect /var/lib/app/quorumlock", (*tool).inspect},
 	{"backup", "FILE|-", "write a backup of the cluster, or of a stopped replica", "backup - | gzip >locks.gz", (*tool).backup},
 	{"restore", "FILE|-", "verify a backup, and explain how to start a new cluster from it", "restore locks.backup", (*tool).explainRestore},

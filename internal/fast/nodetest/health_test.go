@@ -23,7 +23,7 @@ func TestLogOfTheFastTier(t *testing.T) {
 		require.NoError(x.t, err)
 		synctest.Wait()
 		log := logs[4]
-		require.Equal(x.t, 1, log.Count("WARN", "session lost", fmt.Sprint("slot=", x.slot)), log)
+		require.Equal(x.t, 1, log.Count("WARN", "session lost", "tier=fast", fmt.Sprint("slot=", x.slot)), log)
 		require.Zero(x.t, log.Count("client")+log.Count("link")+log.Count("jeopardy"), log)
 	})
 }
