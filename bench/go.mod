@@ -3,7 +3,7 @@ module github.com/quorumlock/quorumlock/bench
 go 1.27.0
 
 require (
-	github.com/quorumlock/quorumlock v0.0.0-20270110111959-cc4cf9871b73
+	github.com/quorumlock/quorumlock v0.0.0-20270110141538-7bfb5f682f03
 	github.com/quorumlock/quorumlock/remote v0.0.0
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/redis/rueidis v1.0.80

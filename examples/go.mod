@@ -5,7 +5,7 @@ go 1.27.0
 require (
 	github.com/jackc/pgx/v5 v5.14.1
 	github.com/prometheus/client_golang v1.25.0
-	github.com/quorumlock/quorumlock v0.0.0-20270110111959-cc4cf9871b73
+	github.com/quorumlock/quorumlock v0.0.0-20270110141538-7bfb5f682f03
 	github.com/quorumlock/quorumlock/metrics v0.0.0
 	github.com/quorumlock/quorumlock/remote v0.0.0
 	github.com/riverqueue/river v0.53.0

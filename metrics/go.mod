@@ -5,7 +5,7 @@ go 1.27.0
 require (
 	github.com/prometheus/client_golang v1.25.0
 	github.com/prometheus/client_model v0.6.3
-	github.com/quorumlock/quorumlock v0.0.0-20270110111959-cc4cf9871b73
+	github.com/quorumlock/quorumlock v0.0.0-20270110141538-7bfb5f682f03
 	github.com/stretchr/testify v1.12.1
 )
 

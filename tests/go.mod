@@ -17,7 +17,7 @@ require (
 	github.com/prometheus/client_golang v1.25.0
 	github.com/prometheus/common v0.75.0
 	github.com/prometheus/prometheus v0.317.0
-	github.com/quorumlock/quorumlock v0.0.0-20270110111959-cc4cf9871b73
+	github.com/quorumlock/quorumlock v0.0.0-20270110141538-7bfb5f682f03
 	github.com/quorumlock/quorumlock/adapters/asynq v0.0.0
 	github.com/quorumlock/quorumlock/adapters/gocron v0.0.0
 	github.com/quorumlock/quorumlock/adapters/goose v0.0.0

@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/hibiken/asynq v0.26.0
-	github.com/quorumlock/quorumlock v0.0.0-20270110111959-cc4cf9871b73
+	github.com/quorumlock/quorumlock v0.0.0-20270110141538-7bfb5f682f03
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/robfig/cron/v3 v3.0.1
 	github.com/stretchr/testify v1.12.1

@@ -5,7 +5,7 @@ go 1.27.0
 require (
 	github.com/caddyserver/certmagic v0.25.6
 	github.com/letsencrypt/pebble/v2 v2.10.3
-	github.com/quorumlock/quorumlock v0.0.0-20270110111959-cc4cf9871b73
+	github.com/quorumlock/quorumlock v0.0.0-20270110141538-7bfb5f682f03
 	github.com/stretchr/testify v1.12.1
 	go.uber.org/zap v1.28.0
 	golang.org/x/sync v0.25.0
